@@ -145,7 +145,8 @@ fn is_kept(word: &str) -> bool {
 /// Returns an upper bound for the total indentation, in spaces, when this JSON is displayed as JSON
 /// or YAML. Each escape counts as a line, because YAML can break a string there.
 fn indentation(text: &str) -> usize {
-    let (mut depth, mut bytes) = (0, 0);
+    let mut depth = 0;
+    let mut bytes = 0;
     for word in words(text) {
         depth =
             depth + usize::from(matches!(word, "{" | "[")) - usize::from(matches!(word, "}" | "]"));
@@ -157,9 +158,12 @@ fn indentation(text: &str) -> usize {
 }
 
 fn lay_out(text: &str) -> String {
-    let (mut lines, mut depth, mut last) = (String::new(), 0, "");
+    let mut lines = String::new();
+    let mut depth = 0;
+    let mut last = "";
     for word in words(text) {
-        let (has_opened, closes) = (matches!(last, "{" | "["), matches!(word, "}" | "]"));
+        let has_opened = matches!(last, "{" | "[");
+        let closes = matches!(word, "}" | "]");
         depth = depth + usize::from(has_opened) - usize::from(closes);
         if last == "," || has_opened != closes {
             lines.push('\n');
@@ -197,10 +201,8 @@ mod tests {
     #[test]
     fn document_with_excessive_indentation_is_rejected() {
         let nested = |inner: String| format!("{}{inner}{}", "[".repeat(126), "]".repeat(126));
-        let (numbers, lines) = (
-            ["0"; 99_000].join(","),
-            format!("\"{}\"", "a\\n".repeat(99_000)),
-        );
+        let numbers = ["0"; 99_000].join(",");
+        let lines = format!("\"{}\"", "a\\n".repeat(99_000));
         for text in [nested(numbers), nested(lines)] {
             assert_eq!(
                 Document::read(text.as_bytes(), 7),

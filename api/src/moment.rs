@@ -125,7 +125,8 @@ fn written(text: &str, local_zone: impl FnOnce() -> TimeZone, now: Timestamp) ->
         return None;
     }
     let of_day = || {
-        let (time, now) = (rest.parse::<civil::Time>().ok()?, zone.to_datetime(now));
+        let time = rest.parse::<civil::Time>().ok()?;
+        let now = zone.to_datetime(now);
         let date = if time <= now.time() {
             now.date()
         } else {

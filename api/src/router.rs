@@ -36,7 +36,8 @@ impl Router {
     /// Creates a router from a table that the client `own` has read. `own` must have routing off.
     pub(crate) fn of(own: Client, routes: Option<Routes>) -> Result<Self, Error> {
         let Some(routes) = routes.filter(|it| routes::is_routed(&it.partitions)) else {
-            let (table, clients) = (None, vec![own]);
+            let table = None;
+            let clients = vec![own];
             return Ok(Self { table, clients });
         };
         let table = Table::new(routes).map_err(|reason| Error::BadEndpoint {

@@ -74,7 +74,8 @@ fn help_subcommand_and_help_flag_print_the_same_text() {
         crate::guard::run(&words, b"", Path::new("."))
     };
     for verb in ["put", "node", "up"] {
-        let (before, after) = (run(&["help", verb]), run(&[verb, "--help"]));
+        let before = run(&["help", verb]);
+        let after = run(&[verb, "--help"]);
         assert_eq!(
             (before.status.code(), after.status.code()),
             (Some(0), Some(0))

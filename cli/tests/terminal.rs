@@ -124,7 +124,8 @@ impl Terminal {
                 None => shell.env_remove(name),
             };
         }
-        let (shell, pty) = (shell.spawn(pts).expect("the shell starts"), Arc::new(pty));
+        let shell = shell.spawn(pts).expect("the shell starts");
+        let pty = Arc::new(pty);
         let output = Arc::clone(&pty);
         let written = Arc::new(Mutex::new(Vec::new()));
         let keep = Arc::clone(&written);
@@ -241,7 +242,8 @@ fn small_terminal_shows_the_top_of_the_table_and_honors_no_color() {
     command.env("NO_COLOR", "1");
     let mut terminal = Terminal::start(&command, 44, 9);
     assert_eq!(terminal.wait(), Some(0), "{}", terminal.written());
-    let (screen, written) = (terminal.screen(), terminal.written());
+    let screen = terminal.screen();
+    let written = terminal.written();
     assert!(count(&written, "ORDINAL") > 1, "{written:?}");
     assert_eq!(count(&screen, "ORDINAL"), 1, "{screen}");
     assert!(written.contains("ready 1/1"), "{written:?}");

@@ -29,7 +29,8 @@ impl LossyProxy {
             passed: Arc::new(AtomicBool::new(false)),
             open: Arc::new(Mutex::new(Vec::new())),
         };
-        let (passed, open) = (Arc::clone(&way.passed), Arc::clone(&way.open));
+        let passed = Arc::clone(&way.passed);
+        let open = Arc::clone(&way.open);
         std::thread::spawn(move || {
             for client in listener.incoming() {
                 let client = client.expect("a connection");
@@ -38,8 +39,10 @@ impl LossyProxy {
                 open.lock()
                     .expect("nobody panics with it")
                     .extend([clone(&client), clone(&member)]);
-                let (there, back) = (Arc::clone(&passed), Arc::clone(&passed));
-                let (from, to) = (clone(&client), clone(&member));
+                let there = Arc::clone(&passed);
+                let back = Arc::clone(&passed);
+                let from = clone(&client);
+                let to = clone(&member);
                 std::thread::spawn(move || requests(from, to, &there));
                 std::thread::spawn(move || answers(member, client, &back));
             }
@@ -81,7 +84,8 @@ impl LossyProxy {
 }
 
 fn requests(mut from: TcpStream, mut to: TcpStream, passed: &AtomicBool) {
-    let (mut all, mut buffer) = (Vec::new(), [0; 4096]);
+    let mut all = Vec::new();
+    let mut buffer = [0; 4096];
     while let Ok(length @ 1..) = from.read(&mut buffer) {
         all.extend_from_slice(&buffer[..length]);
         if all.windows(MARK.len()).any(|window| window == MARK) {

@@ -24,7 +24,8 @@ pub fn build() -> Result<PathBuf> {
     let mut missing = PROGRAMS.to_vec();
     missing.retain(|program| !stamp(program).exists() || !bin.join(program.name).exists());
     for (number, program) in (1..).zip(&missing) {
-        let (name, version) = (program.name, program.version);
+        let name = program.name;
+        let version = program.version;
         let what = format!(
             "kube build: {name} {version} ({number} of {})",
             missing.len()
@@ -184,10 +185,8 @@ fn wrapper_module(version: &str, theirs: &str) -> String {
 fn kubernetes_version_flags() -> String {
     let version = versions::KUBERNETES;
     let mut numbers = version.split('.');
-    let (major, minor) = (
-        numbers.next().unwrap_or_default(),
-        numbers.next().unwrap_or_default(),
-    );
+    let major = numbers.next().unwrap_or_default();
+    let minor = numbers.next().unwrap_or_default();
     let mut flags = String::new();
     for package in [
         "k8s.io/component-base/version",

@@ -29,7 +29,8 @@ pub fn configure(topology: Topology) -> Result<()> {
 }
 
 fn link(node: Node, topology: Topology) -> Result<()> {
-    let (first, name) = (Node::FIRST, node.name());
+    let first = Node::FIRST;
+    let name = node.name();
     run(first, &format!("ip netns add {name}"))?;
     prepare(node, topology)?;
     run(
@@ -39,7 +40,9 @@ fn link(node: Node, topology: Topology) -> Result<()> {
     run(first, &format!("ip link set {name} up"))?;
     run(node, "ip link set uplink up")?;
     for &family in topology.families() {
-        let (address, gateway, ip) = (node.address(family), node.gateway(family), ip(family));
+        let address = node.address(family);
+        let gateway = node.gateway(family);
+        let ip = ip(family);
         add_address(first, &name, &gateway, family)?;
         add_address(node, "uplink", &address, family)?;
         run(node, &format!("{ip} route add default via {gateway}"))?;

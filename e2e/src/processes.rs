@@ -187,7 +187,8 @@ fn api_server(run: &Run, options: &Options) -> Spec {
     } else {
         &options.etcd_servers
     };
-    let (folder, topology) = (run.shown(), options.topology);
+    let folder = run.shown();
+    let topology = options.topology;
     let mut args = vec![
         format!("--etcd-servers={store}"),
         format!(
@@ -259,7 +260,8 @@ fn containerd(run: &Run, node: Node) -> Spec {
 }
 
 fn kubelet(run: &Run, options: &Options, node: Node) -> Spec {
-    let (folder, name) = (run.node(node).display().to_string(), node.name());
+    let folder = run.node(node).display().to_string();
+    let name = node.name();
     let mut labels = format!("kubernetes.io/hostname={}", Node::hostname(&name));
     if options.topology.extra_nodes > 0 {
         labels.push_str(&format!(",topology.kubernetes.io/zone=zone-of-{name}"));

@@ -25,7 +25,8 @@ pub fn open(disk: &SimDisk) -> Result<Store, Fatal> {
 }
 
 pub fn encode(op: Op) -> Arc<[u8]> {
-    let (member, counter) = (MEMBER, 1);
+    let member = MEMBER;
+    let counter = 1;
     Command::new(RequestId { member, counter }, op).encode()
 }
 
@@ -46,7 +47,8 @@ pub fn propose(store: &mut Store, command: &Arc<[u8]>) {
 /// Proposes the commands that `next` derives from the input, and checks that a restart does not
 /// change the store.
 fn run(bytes: &[u8], next: fn(&Store, &mut Input) -> Option<Arc<[u8]>>) {
-    let (disk, mut input) = (SimDisk::new(1), Input(bytes));
+    let disk = SimDisk::new(1);
+    let mut input = Input(bytes);
     let mut store = open(&disk).expect("an empty disk");
     while !input.is_empty() {
         if let Some(command) = next(&store, &mut input) {
@@ -74,7 +76,8 @@ pub fn requests(bytes: &[u8]) {
 
 /// Serves a read, or returns the operation of a write that is valid.
 fn request(store: &Store, input: &mut Input) -> Option<Op> {
-    let (kind, message) = (input.byte(), input.piece());
+    let kind = input.byte();
+    let message = input.piece();
     Some(match kind % 7 {
         0 => {
             let put = convert::put(pb::PutRequest::decode(message).ok()?);
@@ -107,7 +110,8 @@ fn request(store: &Store, input: &mut Input) -> Option<Op> {
         }),
         5 => {
             let grant = pb::LeaseGrantRequest::decode(message).ok()?;
-            let (id, ttl) = (LeaseId(grant.id), grant.ttl.cast_unsigned());
+            let id = LeaseId(grant.id);
+            let ttl = grant.ttl.cast_unsigned();
             Op::Lease(LeaseOp::Grant { id, ttl })
         }
         _ => {

@@ -27,7 +27,8 @@ fn damage(disk: &SimDisk, input: &mut Input) {
             2 => {
                 // Simulate a misdirected write: bytes copied from elsewhere keep a valid checksum.
                 let other = disk.bytes(&files[usize::from(input.byte()) % files.len()]);
-                let (from, len) = (input.below(other.len()), input.below(8 * SECTOR_BYTES));
+                let from = input.below(other.len());
+                let len = input.below(8 * SECTOR_BYTES);
                 other.into_iter().skip(from).take(len).collect()
             }
             3 => {
@@ -44,7 +45,9 @@ fn damage(disk: &SimDisk, input: &mut Input) {
 
 /// Fuzzes recovery of the write-ahead log.
 pub fn wal(bytes: &[u8]) {
-    let (disk, mut input, mut written) = (SimDisk::new(1), Input(bytes), Vec::new());
+    let disk = SimDisk::new(1);
+    let mut input = Input(bytes);
+    let mut written = Vec::new();
     let open = |incarnation| {
         let options = WalOptions {
             segment_bytes: 2 * SEGMENT_BYTES_MIN,
@@ -53,7 +56,8 @@ pub fn wal(bytes: &[u8]) {
         Wal::open(disk.door(), "wal", options)
     };
     let (mut wal, _) = open(1).expect("an empty disk");
-    let (mut term, mut index) = (Term(1), LogIndex(0));
+    let mut term = Term(1);
+    let mut index = LogIndex(0);
     for number in 0..input.byte() % WRITES_MAX {
         let choice = input.byte();
         // A new leader may replace the last entry.
@@ -95,7 +99,8 @@ pub fn wal(bytes: &[u8]) {
 
 /// Fuzzes recovery of the revision log.
 pub fn history(bytes: &[u8]) {
-    let (disk, mut input) = (SimDisk::new(1), Input(bytes));
+    let disk = SimDisk::new(1);
+    let mut input = Input(bytes);
     let state = |store: &Store| {
         let all = store
             .reader()

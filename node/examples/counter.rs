@@ -9,7 +9,8 @@ use std::time::Duration;
 
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let (dir, addresses) = (tempfile::tempdir()?, free_addresses()?);
+    let dir = tempfile::tempdir()?;
+    let addresses = free_addresses()?;
     // In real life, each of these is on a machine of its own.
     let mut members = Vec::new();
     for own in &addresses {

@@ -33,7 +33,8 @@ impl Backups {
         let mut rng = SystemRng::open().map_err(RunError::Random)?;
         let restorer = config.listen_admin.map(|_| {
             let to = Destination::new(disk, RESTORE_DIR, rng.next_u64());
-            let (clock, metrics) = (Arc::clone(clock), Arc::clone(metrics));
+            let clock = Arc::clone(clock);
+            let metrics = Arc::clone(metrics);
             Restorer::new(to, crate::snapshot::import, clock, metrics)
         });
         let archiver = config.backup.clone().map(|backup| {

@@ -34,7 +34,8 @@ const NO_HARD_LINKS: &str = "is on a file system without hard links, which snaps
 /// Opens the data directory. A new member needs a file system with hard links, but existing data
 /// opens without them.
 pub(crate) fn open(config: &NodeConfig, switches: bool) -> Result<RealDisk, RunError> {
-    let (dir, disk) = (&config.data_dir, RealDisk::new(&config.data_dir));
+    let dir = &config.data_dir;
+    let disk = RealDisk::new(&config.data_dir);
     if let Some(why) = crate::snapshot::unfinished(dir) {
         return Err(RunError::Replica(LifecycleError::Failed(why)));
     }

@@ -28,7 +28,9 @@ struct Resolver {
 
 impl Resolver {
     fn parse(text: &str) -> Self {
-        let (mut servers, mut search, mut ndots) = (Vec::new(), Vec::new(), 1);
+        let mut servers = Vec::new();
+        let mut search = Vec::new();
+        let mut ndots = 1;
         for line in text.lines() {
             let mut words = line
                 .split_whitespace()
@@ -228,7 +230,9 @@ mod tests {
             let name = reply.questions[0].qname.clone();
             assert_eq!(name.to_string(), "_etcd-server-main._tcp.example.org");
             for port in [2, 1] {
-                let (priority, weight, target) = (0, 0, Name::new("localhost").unwrap());
+                let priority = 0;
+                let weight = 0;
+                let target = Name::new("localhost").unwrap();
                 let srv = RData::SRV(SRV {
                     priority,
                     weight,
@@ -243,7 +247,8 @@ mod tests {
             let framed = [&(reply.len() as u16).to_be_bytes(), &reply[..]].concat();
             (&mut &*socket).write_all(&framed).unwrap();
         });
-        let (domain, name) = ("example".to_owned(), "main".to_owned());
+        let domain = "example".to_owned();
+        let name = "main".to_owned();
         let config = NodeConfig {
             discovery: Some(Discovery { domain, name }),
             advertise_peer_urls: vec![format!("http://127.0.0.1:{own_port}")],

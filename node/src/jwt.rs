@@ -92,7 +92,8 @@ impl Signer {
             }
             (Method::Ecdsa(curve, _), Ok(key @ PrivateKeyDer::Sec1(_))) => {
                 // RFC 5915: the private key is field 2, and the public point ends the key.
-                let (der, (_, fields)) = (key.secret_der(), parse_der(key.secret_der()).ok()?);
+                let der = key.secret_der();
+                let (_, fields) = parse_der(key.secret_der()).ok()?;
                 let secret = fields.as_sequence().ok()?.get(1)?.as_slice().ok()?;
                 let point = &der[der.len().checked_sub(1 + 2 * secret.len())?..];
                 let pair = sig::EcdsaKeyPair::from_private_key_and_public_key(
@@ -235,7 +236,8 @@ impl Jwt {
         }
         let parse = |part| serde_json::from_slice::<Value>(&BASE64.decode(part).ok()?).ok();
         let (header, claims) = message.split_once('.')?;
-        let (header, claims) = (parse(header)?, parse(claims)?);
+        let header = parse(header)?;
+        let claims = parse(claims)?;
         let lifetime =
             claims.get("nbf").map_or(Some(0.0), Value::as_f64)?..claims["exp"].as_f64()?;
         let credentials = Credentials {

@@ -139,7 +139,8 @@ impl Node {
     }
 
     fn assemble(options: NodeOptions) -> Result<Self, RunError> {
-        let (limits, mut config) = (options.limits(), options.config);
+        let limits = options.limits();
+        let mut config = options.config;
         let descriptors = raise_descriptor_limit();
         let metrics = Arc::new(Metrics::default());
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
@@ -284,7 +285,8 @@ pub async fn run_with(options: NodeOptions) -> Result<(), RunError> {
     }
     // A removed member exits, unless it has an admin port through which it can join again.
     let ends_when_removed = options.config.listen_admin.is_none();
-    let (disk_timeout_ms, data_dir) = (options.disk_timeout_ms, options.config.data_dir.clone());
+    let disk_timeout_ms = options.disk_timeout_ms;
+    let data_dir = options.config.data_dir.clone();
     // Declared first, so the watchdog outlives the node, whose drop can block on a hung disk.
     let (_watchdog, mut node);
     node = tokio::select! {

@@ -37,7 +37,8 @@ pub(crate) fn listen(
         dialer: Dialer::real(tls),
     };
     let all = [&config.listen_peer, also_plaintext].concat();
-    let (mut bound, mut urls) = (Vec::new(), Vec::new());
+    let mut bound = Vec::new();
+    let mut urls = Vec::new();
     for (at, &address) in all.iter().enumerate() {
         let failed = |source| RunError::ListenPeer { address, source };
         let listener = RealNetwork::bind(address, &all, config.reuses_ports).map_err(failed)?;

@@ -15,7 +15,8 @@ const GRACE_S: u64 = 10;
 /// Starts the thread, which runs until it is dropped. With a timeout of 0, it never exits.
 pub fn start(handle: Handle, disk_timeout_ms: u64) -> std::io::Result<BackgroundThread> {
     // Count sleeps instead of reading a clock, so that a paused process does not appear stuck.
-    let (mut last, mut stuck_s) = (0, 0);
+    let mut last = 0;
+    let mut stuck_s = 0;
     BackgroundThread::start("watchdog", move || {
         let ticks = handle.ticks();
         let is_stuck = ticks == last && ticks != 0;

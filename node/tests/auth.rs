@@ -158,7 +158,8 @@ async fn admitted_write_is_denied_if_its_permission_is_revoked_first() {
 #[tokio::test]
 async fn password_change_invalidates_tokens_and_no_secret_is_stored() {
     let lone = guarded().await;
-    let (root, ada) = (log_in(&lone, "root"), log_in(&lone, "ada"));
+    let root = log_in(&lone, "root");
+    let ada = log_in(&lone, "ada");
     post(
         &lone,
         &root,
@@ -202,7 +203,8 @@ async fn jwt_survives_a_restart_but_not_a_password_change() {
         .await
     };
     let lone = restart(guarded().await).await;
-    let (ada, root) = (log_in(&lone, "ada"), log_in(&lone, "root"));
+    let ada = log_in(&lone, "ada");
+    let root = log_in(&lone, "root");
     let lone = restart(lone).await;
     let put = |key| post(&lone, &ada, "kv/put", &json!({"key": key}))["error"].clone();
     assert_eq!(put(A), Value::Null);

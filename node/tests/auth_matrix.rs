@@ -52,7 +52,8 @@ fn about_interval(start: &str, end: &str) -> [Case; 8] {
     let inside = KEYS
         .into_iter()
         .filter(|key| *key == start || *key > start && (end == "\0" || *key < end));
-    let (read, write) = (inside.clone().all(reads), inside.clone().all(writes));
+    let read = inside.clone().all(reads);
+    let write = inside.clone().all(writes);
     let range = json!({"key": STANDARD.encode(start), "range_end": STANDARD.encode(end)});
     let mut with_previous = range.clone();
     with_previous["prev_kv"] = true.into();
@@ -73,7 +74,9 @@ fn about_interval(start: &str, end: &str) -> [Case; 8] {
 }
 
 fn about_key(name: &str) -> [Case; 10] {
-    let (key, read, write) = (STANDARD.encode(name), reads(name), writes(name));
+    let key = STANDARD.encode(name);
+    let read = reads(name);
+    let write = writes(name);
     let queue = format!("{name}/3");
     let may_queue = reads(&queue) && writes(&queue);
     let leader = json!({"leader": {"key": key, "rev": 1}});
@@ -230,7 +233,9 @@ pub fn over_http(member: &Lone, route: &str, body: &Value, token: Option<&str>) 
 
 /// Sends every case as one caller, and returns the number of responses that were checked.
 async fn ask_everything(member: &Lone, (token, refusal): &Asker) -> usize {
-    let (token, cases, mut judged) = (token.as_deref(), cases(), 0);
+    let token = token.as_deref();
+    let cases = cases();
+    let mut judged = 0;
     let mut judge = |asked: &str, answer: String, expected| {
         let found = [NOBODY, INVALID, DENIED]
             .into_iter()
@@ -257,10 +262,8 @@ async fn ask_everything(member: &Lone, (token, refusal): &Asker) -> usize {
         let path = paths.find(|(_, it)| it["post"]["operationId"] == method.full_name());
         let is_open = name == "Authenticate" || name == "AuthStatus" && token.is_none();
         for (_, body, ada_may) in cases.iter().filter(|case| case.0 == name) {
-            let (asked, expected) = (
-                format!("{name} {body}"),
-                verdict(*ada_may).filter(|_| !is_open),
-            );
+            let asked = format!("{name} {body}");
+            let expected = verdict(*ada_may).filter(|_| !is_open);
             judge(
                 &asked,
                 over_grpc(member, &method, body, token).await,

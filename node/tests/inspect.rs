@@ -71,7 +71,9 @@ fn expected(keys: &BTreeSet<Vec<u8>>, prefix: &[u8], delimiter: &[u8]) -> Vec<(V
 #[tokio::test]
 async fn key_tree_listing_matches_a_model_at_every_revision_and_page_size() {
     let lone = Lone::new().await;
-    let (mut keys, mut states, mut random) = (BTreeSet::new(), Vec::new(), 1_u64);
+    let mut keys = BTreeSet::new();
+    let mut states = Vec::new();
+    let mut random = 1_u64;
     let mut key = || {
         random = random
             .wrapping_mul(6_364_136_223_846_793_005)

@@ -21,10 +21,8 @@ async fn revoke(lone: &Lone, id: i64) {
 
 /// Begins a campaign with a new lease, and returns once it is in the queue.
 async fn campaign(lone: &Lone, value: &'static str) -> (i64, JoinHandle<Result<i64, String>>) {
-    let (lease, mut stub) = (
-        grant(lone, 600).await,
-        client::election(lone.channel.clone()),
-    );
+    let lease = grant(lone, 600).await;
+    let mut stub = client::election(lone.channel.clone());
     let mut watching = Watching::open(lone, all_from(0)).await;
     let request = election::CampaignRequest {
         name: "e".into(),
@@ -45,7 +43,8 @@ async fn campaign(lone: &Lone, value: &'static str) -> (i64, JoinHandle<Result<i
 #[tokio::test]
 async fn revoke_after_restart_deletes_only_the_attached_keys() {
     let lone = Lone::new().await;
-    let (ours, other) = (grant(&lone, 600).await, grant(&lone, 600).await);
+    let ours = grant(&lone, 600).await;
+    let other = grant(&lone, 600).await;
     for (key, lease) in [
         ("d", ours),
         ("c", ours),
@@ -65,7 +64,8 @@ async fn revoke_after_restart_deletes_only_the_attached_keys() {
 #[tokio::test]
 async fn keep_alive_responses_stay_in_order_and_repeats_skip_the_raft_log() {
     let lone = Lone::new().await;
-    let (id, mut stub) = (grant(&lone, 600).await, client::lease(lone.channel.clone()));
+    let id = grant(&lone, 600).await;
+    let mut stub = client::lease(lone.channel.clone());
     for ids in [vec![id], [id, 404].repeat(500)] {
         let requests = ids
             .clone()

@@ -98,7 +98,8 @@ impl Lone {
 
     /// Writes a value of `value_bytes` bytes, and returns the revision.
     pub async fn put(&self, key: &str, value_bytes: usize, lease: i64) -> i64 {
-        let (key, value) = (key.to_owned().into(), vec![b'x'; value_bytes].into());
+        let key = key.to_owned().into();
+        let value = vec![b'x'; value_bytes].into();
         let request = pb::PutRequest {
             key,
             value,

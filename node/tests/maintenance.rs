@@ -25,7 +25,8 @@ async fn nospace_alarm_rejects_writes_except_deletes_until_disarmed() {
     let lone = Lone::configured(TempDir::new().unwrap(), |config| {
         (config.quota_alarm, config.hot.quota_backend_bytes) = (true, Some(1));
     });
-    let (lone, full) = (lone.await, "etcdserver: mvcc: database space exceeded");
+    let lone = lone.await;
+    let full = "etcdserver: mvcc: database space exceeded";
     assert_eq!(refusal(&lone, "kv/put"), full);
     // The restart uses the default quota, so there is free space again.
     let lone = lone.restarted().await;
@@ -94,7 +95,8 @@ async fn save(lone: &Lone) -> PathBuf {
     let stream = client::maintenance(lone.channel.clone())
         .snapshot(pb::SnapshotRequest {})
         .await;
-    let (mut stream, mut file) = (stream.expect("a snapshot").into_inner(), Vec::new());
+    let mut stream = stream.expect("a snapshot").into_inner();
+    let mut file = Vec::new();
     let mut announced = None;
     while let Some(piece) = stream.message().await.expect("a whole stream") {
         file.extend(piece.blob);
@@ -107,7 +109,8 @@ async fn save(lone: &Lone) -> PathBuf {
 }
 
 fn member(dir: &Path) -> NodeConfig {
-    let (name, peer_url) = ("new".to_owned(), "http://localhost:2380".to_owned());
+    let name = "new".to_owned();
+    let peer_url = "http://localhost:2380".to_owned();
     NodeConfig {
         advertise_peer_urls: vec![peer_url.clone()],
         start: Start::Static {
@@ -125,7 +128,8 @@ async fn a_restored_store_has_the_keys_a_higher_revision_and_no_alarm() {
     lone.put("a", 1 << 20, 0).await;
     let revision = lone.put("b", 1 << 20, 0).await;
     alarm(&lone, "ACTIVATE", "NOSPACE");
-    let (file, member) = (save(&lone).await, member(lone.data.path()));
+    let file = save(&lone).await;
+    let member = member(lone.data.path());
     let restore = || Snapshot::open(&file, true)?.restore(&member, 1000);
     let summary = restore().unwrap();
     assert_eq!((summary.revision, summary.keys), (revision, 2));
@@ -158,7 +162,8 @@ async fn a_restored_store_has_the_keys_a_higher_revision_and_no_alarm() {
 async fn corrupt_snapshot_file_is_rejected_even_without_its_checksum() {
     let lone = Lone::new().await;
     lone.put("a", 1000, 0).await;
-    let (file, dir) = (save(&lone).await, TempDir::new().unwrap());
+    let file = save(&lone).await;
+    let dir = TempDir::new().unwrap();
     let whole = std::fs::read(&file).unwrap();
     for at in (0..whole.len() - 600).step_by(211) {
         let mut flipped = whole.clone();
@@ -196,7 +201,8 @@ async fn h28_removing_a_member_clears_its_alarm() {
 #[tokio::test]
 async fn each_restore_gets_a_new_cluster_id_and_a_bumped_auth_revision() {
     let lone = Lone::new().await;
-    let (file, mut clusters) = (save(&lone).await, Vec::new());
+    let file = save(&lone).await;
+    let mut clusters = Vec::new();
     for dir in [(); 2].map(|()| TempDir::new().unwrap()) {
         let member = member(dir.path());
         Snapshot::open(&file, true)

@@ -64,7 +64,8 @@ async fn routes_match_the_documented_parameters_and_fields() {
         let fields = |object: &Value| -> BTreeSet<String> {
             object.as_object().unwrap().keys().cloned().collect()
         };
-        let (answer, schema) = (ask(query), document.pointer(&schema[1..]).unwrap());
+        let answer = ask(query);
+        let schema = document.pointer(&schema[1..]).unwrap();
         assert!(
             fields(&answer).is_subset(&fields(&schema["properties"])),
             "{path}: {answer}"

@@ -46,10 +46,8 @@ fn free_address() -> SocketAddr {
 
 impl Cluster {
     fn start(ca: &TestCa) -> Self {
-        let (files, data) = (
-            TempDir::new().expect("the test has what it needs"),
-            TempDir::new().expect("the test has what it needs"),
-        );
+        let files = TempDir::new().expect("the test has what it needs");
+        let data = TempDir::new().expect("the test has what it needs");
         let trusted = put(files.path(), "ca.crt", &ca.pem);
         write_leaves(files.path(), ca);
         let addresses: Vec<SocketAddr> = (0..MEMBERS).map(|_| free_address()).collect();
@@ -242,16 +240,15 @@ async fn check_reports(cluster: &Cluster, tls: &ClientTls, old: &[String]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ca_rotation_under_load_fails_no_request() {
-    let (old_ca, new_ca) = (TestCa::new("old"), TestCa::new("new"));
+    let old_ca = TestCa::new("old");
+    let new_ca = TestCa::new("new");
     let cluster = Cluster::start(&old_ca);
     let endpoints = cluster.endpoints();
     let tls = Arc::new(arc_swap::ArcSwap::from_pointee(caller(&[&old_ca])));
     await_leader(&client(&endpoints, &tls.load())).await;
 
-    let (stop, written) = (
-        Arc::new(AtomicBool::new(false)),
-        Arc::new(AtomicU64::new(0)),
-    );
+    let stop = Arc::new(AtomicBool::new(false));
+    let written = Arc::new(AtomicU64::new(0));
     let writers: Vec<_> = [false, true]
         .into_iter()
         .map(|afresh| {

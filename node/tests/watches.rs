@@ -59,7 +59,8 @@ impl Watching {
             .events
             .into_iter()
             .map(|event| {
-                let (kind, kv) = (event.r#type().as_str_name(), event.kv.unwrap_or_default());
+                let kind = event.r#type().as_str_name();
+                let kv = event.kv.unwrap_or_default();
                 format!("{kind} {}@{}", kv.key.escape_ascii(), kv.mod_revision)
             });
         events.collect()
@@ -135,7 +136,8 @@ async fn g13_stalled_watcher_delays_no_other_and_misses_no_event() {
     let lone = Lone::new().await;
     let mut slow = Watching::open(&lone, all_from(0)).await;
     let mut quick = Watching::open(&lone, all_from(0)).await;
-    let (mut all, mut late) = (Vec::new(), Vec::new());
+    let mut all = Vec::new();
+    let mut late = Vec::new();
     for _ in 0..30 {
         lone.put("a", 1 << 20, 0).await;
         all.extend(quick.events().await);
@@ -166,7 +168,8 @@ async fn large_watcher_group_gets_batched_revisions_once_and_in_order() {
     }
     join_all((0..100).map(|_| lone.put("a", 0, 0))).await;
     delete_all(&lone).await;
-    let (mut told, mut responses) = (vec![Vec::new(); CROWD], 0);
+    let mut told = vec![Vec::new(); CROWD];
+    let mut responses = 0;
     while told.iter().any(|revisions| revisions.len() < 101) {
         let response = next(&mut watching.responses).await;
         let pairs = response.events.into_iter().filter_map(|event| event.kv);

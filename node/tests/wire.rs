@@ -82,7 +82,11 @@ async fn data_frames_after_many_rejected_requests_do_not_close_the_connection() 
     let mut socket = TcpStream::connect(lone.node.client_addrs()[0])
         .await
         .unwrap();
-    let (data, headers, reset, settings, ping) = (0, 1, 3, 4, 6);
+    let data = 0;
+    let headers = 1;
+    let reset = 3;
+    let settings = 4;
+    let ping = 6;
     let frame = |kind: u8, stream: u32, body: &[u8]| {
         let flags = if kind == headers { 4 } else { 0 };
         let length = u32::try_from(body.len()).unwrap().to_be_bytes();

@@ -23,7 +23,8 @@ pub struct Checked {
 
 /// Validates a manifest. An error names `file` and the first invalid resource.
 pub fn check(file: &str, text: &str, settings: SettingsCheck) -> Result<Checked, String> {
-    let (mut keyspaces, mut warnings) = (Vec::new(), Vec::new());
+    let mut keyspaces = Vec::new();
+    let mut warnings = Vec::new();
     for keyspace in manifest::keyspaces(file, text).map_err(|it| it.to_string())? {
         let name = keyspace.name_any();
         let partitions = keyspace::validate(&keyspace)

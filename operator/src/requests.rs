@@ -48,7 +48,8 @@ const KINDS: &[(&str, Read, &str)] = &[
 
 /// Returns the requests in an object's annotations, and warnings about the invalid ones.
 pub fn once(annotations: &BTreeMap<String, String>) -> (Vec<Once>, Vec<String>) {
-    let (mut requests, mut ignored) = (Vec::new(), Vec::new());
+    let mut requests = Vec::new();
+    let mut ignored = Vec::new();
     for (annotation, read, form) in KINDS {
         let Some(text) = annotations.get(*annotation) else {
             continue;

@@ -314,7 +314,8 @@ fn storage(resource: &KvCluster, found: &mut Findings) -> u64 {
     let quota = resource.spec.quota_backend_bytes.unwrap_or(0);
     let fits = settings::history_bytes(size);
     if u64::try_from(quota).is_ok_and(|quota| quota > fits) {
-        let (size, fits) = (show_bytes(size), show_bytes(fits));
+        let size = show_bytes(size);
+        let fits = show_bytes(fits);
         found.warn(format!(
             "spec.quotaBackendBytes: volumes of {size} can hold {fits} of history; writes may be \
              rejected before the quota is reached"

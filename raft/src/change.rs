@@ -62,7 +62,8 @@ impl Leader {
             mark!("change: refused by a new leader");
             return Err(ChangeError::TermNotCommitted);
         }
-        let (current, in_force) = (common.log.membership_index(), common.log.membership());
+        let current = common.log.membership_index();
+        let in_force = common.log.membership();
         if in_force.is_joint() || current > common.commit() {
             mark!("change: refused while one is pending");
             return Err(ChangeError::Pending);
@@ -107,7 +108,8 @@ impl Leader {
     /// voters, they cannot once half of the voters (including the leader) are down, even though the
     /// next membership has a quorum. Such a leader must transfer leadership first.
     fn check_availability(&self, common: &Common, next: &Membership) -> Result<(), ChangeError> {
-        let (me, now) = (common.id(), common.log.membership());
+        let me = common.id();
+        let now = common.log.membership();
         if next.voters == now.voters {
             return Ok(());
         }
@@ -129,7 +131,8 @@ impl Leader {
         without: Option<MemberId>,
     ) -> Result<(), ChangeError> {
         let others = voters.iter().filter(|id| Some(**id) != without);
-        let (mut alive, mut unknown) = (0, 0);
+        let mut alive = 0;
+        let mut unknown = 0;
         for id in others {
             match self.contact(common, *id) {
                 Contact::Answers => alive += 1,

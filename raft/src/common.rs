@@ -278,7 +278,9 @@ impl Common {
     }
 
     fn assert_order(&self) {
-        let (base, last, durable) = (self.log.base(), self.log.last(), self.log.durable());
+        let base = self.log.base();
+        let last = self.log.last();
+        let durable = self.log.durable();
         assert!(
             base.index <= self.applied,
             "log begins at {base}, applied {}",

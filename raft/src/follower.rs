@@ -291,7 +291,8 @@ pub(crate) fn tick(common: &mut Common, out: &mut Output) -> Turn {
 }
 
 pub(crate) fn is_news(common: &Common, meta: &SnapshotMeta) -> bool {
-    let (index, commit) = (meta.last.index, common.commit());
+    let index = meta.last.index;
+    let commit = common.commit();
     index > commit || (common.lacks_state() && index == commit)
 }
 

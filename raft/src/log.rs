@@ -178,7 +178,8 @@ impl Log {
 
     /// The entries after `after` up to `up_to`, which must be in memory.
     pub fn between(&self, after: LogIndex, up_to: LogIndex) -> impl Iterator<Item = &Entry> + '_ {
-        let (base, last) = (self.base.index, self.last().index);
+        let base = self.base.index;
+        let last = self.last().index;
         assert!(
             base <= after && after <= up_to && up_to <= last,
             "entries {after}..={up_to} are not in the log, which holds {base}..={last}"

@@ -72,7 +72,8 @@ impl Leader {
         outcome: AppendOutcome,
         out: &mut Output,
     ) -> Turn {
-        let (last, round) = (common.log.last().index, self.round);
+        let last = common.log.last().index;
+        let round = self.round;
         let Some(peer) = self.peers.get_mut(&from) else {
             common.ignore(from, "append answer: not a member", out);
             return Turn::Stay;
@@ -289,7 +290,8 @@ fn ask_for_entries(
 ///   1 dies: 2 may not campaign, 3 needs the vote of 2 and its log is behind. No member can win.
 /// ```
 fn sendable(common: &Common, to: MemberId) -> LogIndex {
-    let (last, change) = (common.log.last().index, common.log.membership_index());
+    let last = common.log.last().index;
+    let change = common.log.membership_index();
     let settled = change <= common.commit();
     if settled || common.log.membership().is_voter(to) {
         return last;
@@ -407,6 +409,7 @@ fn ask_for_snapshot(
     out: &mut Output,
 ) {
     peer.await_snapshot();
-    let (term, at_least) = (common.term(), common.log.base().index.max(known));
+    let term = common.term();
+    let at_least = common.log.base().index.max(known);
     out.snapshots.push(SnapshotWanted { to, term, at_least });
 }

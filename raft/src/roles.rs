@@ -176,7 +176,8 @@ impl Node {
     fn set_role(&mut self, role: Role, why: RoleChange, out: &mut Output) {
         let from = self.role();
         self.role = role;
-        let (to, term) = (self.role(), self.common.term());
+        let to = self.role();
+        let term = self.common.term();
         if from != to {
             out.notices.push(Notice::RoleChanged {
                 from,
@@ -229,7 +230,8 @@ impl Node {
             }
             Turn::Lead => {
                 // Emit the notice first, because the role change causes all the output after it.
-                let (to, term) = (RoleKind::Leader, common.term());
+                let to = RoleKind::Leader;
+                let term = common.term();
                 let from = RoleKind::Candidate;
                 out.notices.push(Notice::RoleChanged {
                     from,

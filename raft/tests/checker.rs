@@ -407,7 +407,8 @@ trait RoleOrBefore {
 
 impl RoleOrBefore for Node {
     fn role_or_before(&self, before: &Node) -> RoleKind {
-        let (is, was) = (self.role(), before.role());
+        let is = self.role();
+        let was = before.role();
         if is == RoleKind::Leader { is } else { was }
     }
 }

@@ -234,7 +234,8 @@ impl Run {
     /// Removes data from the disk of a stopped member, and starts the member under repair.
     fn damage(&mut self, id: MemberId) {
         let disk = &self.cluster.member(id).disk;
-        let (base, last) = (disk.base.last.index.0, disk.last().index.0);
+        let base = disk.base.last.index.0;
+        let last = disk.last().index.0;
         let kind = self.rng.below(4);
         let kept = self.rng.below(usize::try_from(last - base).unwrap() + 1);
         let from = LogIndex(base + 1 + u64::try_from(kept).unwrap());
@@ -383,7 +384,8 @@ fn run(seed: u64) -> (usize, usize) {
 
 #[test]
 fn random_runs_preserve_all_invariants() {
-    let (mut committed, mut repaired) = (0, 0);
+    let mut committed = 0;
+    let mut repaired = 0;
     for seed in seeds() {
         let result = std::panic::catch_unwind(|| run(seed));
         let found = result.unwrap_or_else(|_| panic!("seed {seed} failed: QUORATE_SEED={seed}"));

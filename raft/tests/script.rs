@@ -107,7 +107,8 @@ impl goldenscript::Runner for Runner {
             "send-snapshot" => said = vec![self.send_snapshot(&mut args)?],
             "hold-snapshots" => self.cluster.snapshots_held = true,
             "snapshot-failed" => {
-                let (id, to) = (args.id()?, args.member("to")?);
+                let id = args.id()?;
+                let to = args.member("to")?;
                 self.cluster.snapshot_sent(id, to, Err(()));
             }
             other => return Err(format!("unknown command {other}").into()),
@@ -245,7 +246,8 @@ impl Runner {
     /// Injects a forged message into the network, as in `send vote-granted from=9 to=1 term=2`.
     fn send(&mut self, args: &mut Args) -> Result<()> {
         let kind = args.word()?;
-        let (from, to) = (args.member("from")?, args.member("to")?);
+        let from = args.member("from")?;
+        let to = args.member("to")?;
         let term = Term(args.number("term")?.ok_or("term= is missing")?);
         let index = LogIndex(args.number("index")?.unwrap_or(0));
         let of = Term(args.number("of-term")?.unwrap_or(0));
@@ -405,7 +407,8 @@ impl Runner {
     }
 
     fn transfer(&mut self, args: &mut Args) -> Result<Vec<String>> {
-        let (id, to) = (args.id()?, args.member("to")?);
+        let id = args.id()?;
+        let to = args.member("to")?;
         Ok(match self.cluster.transfer(id, to) {
             Ok(()) => Vec::new(),
             Err(error) => vec![format!("{id}: refused: {error}")],
@@ -445,7 +448,8 @@ impl Runner {
 
     /// Sends the snapshot that `take-snapshot` saved, or else a new one.
     fn send_snapshot(&mut self, args: &mut Args) -> Result<String> {
-        let (id, to) = (args.id()?, args.member("to")?);
+        let id = args.id()?;
+        let to = args.member("to")?;
         let (term, mut meta, data) = match self.taken.get(&id) {
             Some(taken) => taken.clone(),
             None => {

@@ -74,7 +74,8 @@ fn a04_restored_log_with_entries_out_of_order_is_rejected() {
         }
     );
     let found = refusal(restored(3, vec![entry(3, 1), entry(3, 3)]));
-    let (expected, found_at) = (LogIndex(2), LogIndex(3));
+    let expected = LogIndex(2);
+    let found_at = LogIndex(3);
     assert_eq!(
         found,
         StartError::NotContiguous {
@@ -103,7 +104,8 @@ fn d03_applied_index_outside_the_restored_log_is_rejected() {
         applied: LogIndex(2),
         ..restored(1, vec![entry(1, 1)])
     };
-    let (applied, last) = (LogIndex(2), LogIndex(1));
+    let applied = LogIndex(2);
+    let last = LogIndex(1);
     assert_eq!(
         refusal(ahead),
         StartError::AppliedBeyondLog { applied, last }
@@ -113,7 +115,8 @@ fn d03_applied_index_outside_the_restored_log_is_rejected() {
         term: Term(1),
         index: LogIndex(5),
     };
-    let (applied, base) = (LogIndex(0), LogIndex(5));
+    let applied = LogIndex(0);
+    let base = LogIndex(5);
     assert_eq!(
         refusal(behind),
         StartError::AppliedBeforeLog { applied, base }

@@ -168,7 +168,8 @@ fn report<M: Mixture>(options: &M, given: &Simpler, violation: &Violation) {
     if let Err(violation) = again {
         println!("    {violation}");
     }
-    let (seed, flag) = (options.seed(), M::FLAG);
+    let seed = options.seed();
+    let flag = M::FLAG;
     println!("  replay   cargo xtask sim --{flag} --seed {seed}{given} --trace");
     println!("  smallest cargo xtask sim --{flag} --seed {seed}{simpler} --trace");
 }
@@ -280,7 +281,8 @@ fn add_marks(mut marks: Marks, args: &Args) -> Result<bool, String> {
     add_to_file(&mut marks, path)?;
     let count_min = args.marks_min.unwrap_or(1);
     let rare = marks.below(count_min);
-    let (all, few) = (marks.count(), rare.count());
+    let all = marks.count();
+    let few = rare.count();
     print!("marks: {few} of {all} were reached by fewer than {count_min} runs so far\n{rare}");
     Ok(few == 0 || args.marks_min.is_none())
 }

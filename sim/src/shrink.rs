@@ -81,7 +81,8 @@ pub fn shrink<M: Mixture>(mixture: &M, found: &Violation) -> Simpler {
         }
     }
     let mut whole = mixture.clone();
-    let (voters, mut ticks) = (*whole.size().voters, *whole.size().ticks);
+    let voters = *whole.size().voters;
+    let mut ticks = *whole.size().ticks;
     for voters in 1..voters {
         let candidate = Simpler {
             voters: Some(voters),

@@ -19,10 +19,8 @@ fn sim(arguments: &[&str]) -> Output {
 #[test]
 fn simulator_prints_an_identical_trace_when_a_seed_is_rerun() {
     for seed in ["3", "14"] {
-        let (first, second) = (
-            sim(&["--seed", seed, "--trace"]),
-            sim(&["--seed", seed, "--trace"]),
-        );
+        let first = sim(&["--seed", seed, "--trace"]);
+        let second = sim(&["--seed", seed, "--trace"]);
         assert!(first.status.success() && first.stdout.len() > 10_000);
         assert!(
             first.stdout == second.stdout,

@@ -61,7 +61,8 @@ fn simulation_results_do_not_depend_on_the_thread_count() {
         let jobs = NonZeroUsize::new(jobs).unwrap();
         batch(&seeds, &Options::draw, jobs)
     };
-    let (one, three) = (on(1), on(3));
+    let one = on(1);
+    let three = on(3);
     assert_eq!(one.failed, [], "seeds of this version pass");
     assert_eq!((one.seeds, one.total), (three.seeds, three.total));
 }

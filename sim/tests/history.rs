@@ -75,7 +75,8 @@ impl Machine {
     /// Compacts until no work is left, and retries one failure. Returns false after a second
     /// failure or a fatal error.
     fn compact(&mut self) -> bool {
-        let (mut compactor, mut failed) = (self.store.compactor(), false);
+        let mut compactor = self.store.compactor();
+        let mut failed = false;
         loop {
             match compactor.step(1 << 20) {
                 Ok(Pruned::Idle) => return true,

@@ -281,7 +281,9 @@ fn rot(disk: &SimDisk, rng: &mut Tape) {
 
 /// Runs the scenario for one seed, and returns whether the log was found damaged.
 fn history(seed: u64) -> bool {
-    let (one, two, three) = (MemberId(1), MemberId(2), MemberId(3));
+    let one = MemberId(1);
+    let two = MemberId(2);
+    let three = MemberId(3);
     let mut rng = Tape::new(seed);
     let mut cluster = Cluster::new(seed);
     cluster.with(one, |node, out| node.campaign(out));

@@ -111,7 +111,8 @@ fn rename_fields(message: &mut DescriptorProto) {
 }
 
 fn compare(fresh: &Path, committed: &Path) -> Result<()> {
-    let (new, old) = (names(fresh)?, names(committed)?);
+    let new = names(fresh)?;
+    let old = names(committed)?;
     let mut stale: Vec<&String> = old.iter().filter(|name| !new.contains(name)).collect();
     for name in &new {
         let same =

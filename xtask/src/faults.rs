@@ -93,7 +93,9 @@ struct Proof {
 impl Proof {
     fn read(line: &str) -> Option<Proof> {
         let mut parts = line.split('\t').map(str::to_owned);
-        let (hazard, bug, test) = (parts.next()?, parts.next()?, parts.next()?);
+        let hazard = parts.next()?;
+        let bug = parts.next()?;
+        let test = parts.next()?;
         Some(Proof { hazard, bug, test })
     }
 }

@@ -92,7 +92,8 @@ pub fn run(name: &str) -> Result<()> {
 
 fn pack(archive: &Path, dir: &Path, entries: &[&str]) -> Result<()> {
     std::fs::create_dir_all(archive.parent().context("a file has a directory")?)?;
-    let (file, dir) = (archive.to_string_lossy(), dir.to_string_lossy());
+    let file = archive.to_string_lossy();
+    let dir = dir.to_string_lossy();
     let options = [
         "--numeric-owner",
         "--owner=0",

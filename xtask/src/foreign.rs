@@ -45,10 +45,8 @@ fn try_all(venv: &str, program: &str, options: &Options) -> Result<()> {
             "xtask/foreign/requirements.txt",
         ],
     )?;
-    let (faults, seed) = (
-        options.faults.div_ceil(2).to_string(),
-        options.seed.to_string(),
-    );
+    let faults = options.faults.div_ceil(2).to_string();
+    let seed = options.seed.to_string();
     let trial = |what| {
         shell::run(
             &python,

@@ -112,7 +112,8 @@ pub fn run(options: &Options) -> Result<()> {
 }
 
 fn generate_package() -> Result<PathBuf> {
-    let (dir, root) = (shell::target().join("fuzz"), shell::root());
+    let dir = shell::target().join("fuzz");
+    let root = shell::root();
     fs::create_dir_all(&dir)?;
     let manifest = MANIFEST.replace("FUZZ", &root.join("fuzz").to_string_lossy());
     for (name, text) in [("Cargo.toml", manifest.as_str()), ("main.rs", MAIN)] {

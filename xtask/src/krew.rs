@@ -10,7 +10,8 @@ use std::path::PathBuf;
 
 /// Builds the archive and the manifest. `url` is the directory where the archive will be published.
 pub fn run(url: &str, program: Option<PathBuf>) -> Result<()> {
-    let (folder, version) = (shell::target().join("krew"), env!("CARGO_PKG_VERSION"));
+    let folder = shell::target().join("krew");
+    let version = env!("CARGO_PKG_VERSION");
     let machine = dist::architecture();
     let name = format!("kubectl-quorate-{version}-{OS}-{machine}.tar.gz");
     let contents = folder.join("contents");

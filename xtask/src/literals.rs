@@ -11,7 +11,8 @@ pub struct Literal<'a> {
 impl Literal<'_> {
     /// Returns the value of an ordinary string. Numeric escapes are not supported.
     pub fn value(&self) -> String {
-        let (mut value, mut rest) = (String::new(), self.source);
+        let mut value = String::new();
+        let mut rest = self.source;
         while let Some((before, after)) = rest.split_once('\\') {
             value.push_str(before);
             let mut chars = after.chars();
@@ -30,7 +31,8 @@ impl Literal<'_> {
 
 /// Returns the string literals in order. It skips comments and character literals.
 pub fn find(code: &str) -> Vec<Literal<'_>> {
-    let (mut found, mut at) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut at = 0;
     while let Some(skipped) = code[at..].find(['/', '\'', '"']) {
         at += skipped;
         let rest = &code[at..];

@@ -30,7 +30,8 @@ fn read(text: &str) -> Vec<Change<'_>> {
     let mut changes = Vec::new();
     let mut path = "";
     for block in text.split("\n\n") {
-        let (mut old, mut new) = (String::new(), String::new());
+        let mut old = String::new();
+        let mut new = String::new();
         for line in block.lines() {
             if let Some(next) = line.strip_prefix("+++ ") {
                 path = next;
@@ -71,7 +72,8 @@ fn changed(
     text: &str,
     file: &dyn Fn(&str) -> Result<String>,
 ) -> Result<(BTreeMap<String, String>, Vec<String>)> {
-    let (mut files, mut misfits) = (BTreeMap::new(), Vec::new());
+    let mut files = BTreeMap::new();
+    let mut misfits = Vec::new();
     for one in read(text) {
         let before = match files.get(one.path) {
             Some(before) => String::clone(before),
@@ -111,7 +113,8 @@ pub fn workspace() -> Result<PathBuf> {
     if !misfits.is_empty() {
         bail!("{}", misfits.join("\n"));
     }
-    let (from, to) = (shell::root(), shell::target().join("faults"));
+    let from = shell::root();
+    let to = shell::target().join("faults");
     if to.exists() {
         fs::remove_dir_all(&to).with_context(|| format!("cannot remove {}", to.display()))?;
     }
@@ -121,7 +124,8 @@ pub fn workspace() -> Result<PathBuf> {
     }
     let listed = ["ls-files", "--cached", "--others", "--exclude-standard"];
     for name in shell::output("git", &listed)?.lines() {
-        let (source, copy) = (from.join(name), to.join(name));
+        let source = from.join(name);
+        let copy = to.join(name);
         // git still lists a deleted file until the deletion is committed.
         let Ok(mut at) = modified(&source) else {
             continue;
@@ -145,7 +149,8 @@ pub fn workspace() -> Result<PathBuf> {
 /// For each bug in `sim/injected-bugs.txt` that names a test, checks that the test fails with the
 /// bug and passes without it.
 pub fn prove_scenarios() -> Result<()> {
-    let (copy, target) = (workspace()?, shell::target().join("planted"));
+    let copy = workspace()?;
+    let target = shell::target().join("planted");
     let result_of = |test: &str, row: &str| -> Result<String> {
         let mut command = shell::command("cargo");
         command.current_dir(&copy).stderr(Stdio::inherit());

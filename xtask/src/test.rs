@@ -130,7 +130,8 @@ fn run_lane(suites: &[&Suite], niceness: u8, threads: usize) -> Result<Vec<Outco
     for suite in suites {
         let start = wait::now();
         let finished = shell::with_progress(&suite.name, || run_suite(suite, niceness, threads))?;
-        let (count, seconds) = (finished.len(), start.elapsed().as_secs_f64());
+        let count = finished.len();
+        let seconds = start.elapsed().as_secs_f64();
         println!("{:<16} {count:>4} tests {seconds:6.1} s", suite.name);
         outcomes.extend(finished);
     }

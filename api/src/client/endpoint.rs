@@ -47,7 +47,9 @@ impl Endpoint {
             .strip_prefix("unix://")
             .is_some_and(|it| !it.is_empty())
         {
-            let (host, port, secure) = (text.to_owned(), None, None);
+            let host = text.to_owned();
+            let port = None;
+            let secure = None;
             return Ok((Self { host, port, secure }, None));
         }
         let uri = text.strip_suffix('/').unwrap_or(text).parse::<Uri>().ok();
@@ -61,7 +63,8 @@ impl Endpoint {
             Some(scheme @ ("http" | "https")) => Some(scheme == "https"),
             Some(scheme) => return Err(format!("the scheme {scheme:?} is unknown; {FORMS}")),
         };
-        let (host, port) = (uri.host().unwrap_or_default().to_owned(), uri.port_u16());
+        let host = uri.host().unwrap_or_default().to_owned();
+        let port = uri.port_u16();
         if port.is_none() {
             return Err(format!(
                 "it has no valid port; use host:port, such as {host}:2379"

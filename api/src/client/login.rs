@@ -19,7 +19,8 @@ impl fmt::Debug for Login {
 
 impl Login {
     pub fn new(name: &str, password: &str) -> Self {
-        let (name, password) = (name.to_owned(), password.to_owned());
+        let name = name.to_owned();
+        let password = password.to_owned();
         Self(AuthenticateRequest { name, password })
     }
 

@@ -306,7 +306,8 @@ impl Client {
         access: Access,
         call: impl Fn(Connection) -> F,
     ) -> Result<T, Error> {
-        let (deadline, mut earlier) = (Deadline::after(self.timeout), None);
+        let deadline = Deadline::after(self.timeout);
+        let mut earlier = None;
         // A write that is sent just before the deadline would have an unknown outcome.
         let reserve = match access {
             Access::Read => Duration::ZERO,
@@ -368,7 +369,8 @@ impl Client {
     }
 
     fn refused(&self, status: Status) -> Error {
-        let (endpoint, status) = (self.current().endpoints(), Box::new(status));
+        let endpoint = self.current().endpoints();
+        let status = Box::new(status);
         Error::Refused { endpoint, status }
     }
 
@@ -428,7 +430,8 @@ mod tests {
         };
         let client = Client::new(&options).unwrap();
         let requests = tokio::spawn(async move {
-            let (range, request) = (KeyRange::one(b"a"), RangeRequest::default);
+            let range = KeyRange::one(b"a");
+            let request = RangeRequest::default;
             let mut scan = client.scan(&range, 0).await.unwrap();
             let key = &range;
             [

@@ -72,7 +72,9 @@ impl Client {
     /// A revision other than 0 is rejected for a range that spans partitions.
     pub async fn scan(&self, range: &KeyRange, revision: i64) -> Result<Scan, Error> {
         let router = self.router().await?;
-        let (mut owners, mut partitions, mut parts) = (Vec::new(), Vec::new(), Vec::new());
+        let mut owners = Vec::new();
+        let mut partitions = Vec::new();
+        let mut parts = Vec::new();
         for (client, piece) in router.split(&range.key, &range.range_end) {
             if !owners.contains(&piece.partition) {
                 owners.push(piece.partition);
@@ -132,7 +134,8 @@ impl Scan {
     pub async fn count(&mut self) -> Result<i64, Error> {
         let mut count = 0;
         for (partition, range) in self.parts.clone() {
-            let (mut request, limit) = (range.request(), 1);
+            let mut request = range.request();
+            let limit = 1;
             request.count_only = true;
             if let Page::Read(page) = self.page(partition, request, limit).await? {
                 count += page.count;
@@ -290,8 +293,11 @@ mod tests {
     #[test]
     fn pages_grow_for_small_values_and_shrink_immediately_for_large_ones() {
         let page = |bytes| {
-            let (mut page, mut kv) = (RangeResponse::default(), KeyValue::default());
-            kv.value = vec![0; bytes].into();
+            let mut page = RangeResponse::default();
+            let kv = KeyValue {
+                value: vec![0; bytes].into(),
+                ..KeyValue::default()
+            };
             page.kvs = vec![kv; 64];
             Page::Read(page)
         };

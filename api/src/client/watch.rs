@@ -150,7 +150,8 @@ fn cancellation(response: &WatchResponse) -> Option<Status> {
 /// Returns a request that a member without a leader rejects. A stream also ends when its member
 /// loses the leader, instead of stalling.
 pub fn requiring_leader<T>(message: T) -> Request<T> {
-    let (mut request, yes) = (Request::new(message), MetadataValue::from_static("true"));
+    let mut request = Request::new(message);
+    let yes = MetadataValue::from_static("true");
     request.metadata_mut().insert(HAS_LEADER, yes);
     request
 }

@@ -27,7 +27,8 @@ const DEPTH_MAX: usize = 48;
 pub(crate) fn decode(envelope: &[u8]) -> Result<Value, Unreadable> {
     let envelope = Message::read(envelope)?;
     let about = Message::read(envelope.last(1).bytes())?;
-    let (version, kind) = (about.last(1).text(), about.last(2).text());
+    let version = about.last(1).text();
+    let kind = about.last(2).text();
     let name = format!("{version}/{kind}");
     let Some(of) = SCHEMA.kinds.get(name.as_str()) else {
         return Err(Unreadable::UnknownKind(name.chars().take(200).collect()));

@@ -108,11 +108,13 @@ pub fn bundle_hash(certificates: &[CertificateDer<'_>]) -> String {
 
 /// Formats seconds since 1970 as a UTC timestamp, such as `2026-11-21T14:25:54Z`.
 pub fn utc(seconds: i64) -> String {
-    let (days, second) = (seconds.div_euclid(DAY_S), seconds.rem_euclid(DAY_S));
+    let days = seconds.div_euclid(DAY_S);
+    let second = seconds.rem_euclid(DAY_S);
     // Count days from March 1 of year 0, so that a leap day is the last day of its year. Every
     // 400-year period has 146,097 days.
     let shifted = days + 719_468;
-    let (era, day) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
+    let era = shifted.div_euclid(146_097);
+    let day = shifted.rem_euclid(146_097);
     let year_of_era = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
     let day_of_year = day - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let month_from_march = (5 * day_of_year + 2) / 153;
@@ -129,7 +131,8 @@ pub fn utc(seconds: i64) -> String {
 
 /// Decodes one attribute of a subject as Go does. Returns `None` if Go rejects it.
 pub(super) fn attribute_text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
-    let (value, bytes) = (attribute.attr_value(), attribute.attr_value().data);
+    let value = attribute.attr_value();
+    let bytes = attribute.attr_value().data;
     let latin1 = |is_allowed: fn(&u8) -> bool| {
         let characters = bytes.iter().copied().map(char::from);
         bytes.iter().all(is_allowed).then(|| characters.collect())
@@ -160,10 +163,8 @@ pub(super) fn attribute_text(attribute: &AttributeTypeAndValue<'_>) -> Option<St
 }
 
 fn matches(pattern: &str, host: &str) -> bool {
-    let (pattern, host) = (
-        pattern.to_ascii_lowercase(),
-        host.trim_end_matches('.').to_ascii_lowercase(),
-    );
+    let pattern = pattern.to_ascii_lowercase();
+    let host = host.trim_end_matches('.').to_ascii_lowercase();
     match pattern.strip_prefix("*.") {
         Some(parent) => host
             .split_once('.')
@@ -246,7 +247,8 @@ mod tests {
 
     #[test]
     fn bundle_hash_ignores_order_and_duplicates() {
-        let (a, b) = (issued(), issued());
+        let a = issued();
+        let b = issued();
         let hash = bundle_hash(&[a.clone(), b.clone()]);
         assert_eq!(hash, bundle_hash(&[b.clone(), a.clone(), a.clone()]));
         assert_ne!(hash, bundle_hash(&[a]));

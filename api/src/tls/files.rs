@@ -204,7 +204,8 @@ pub fn pair(
             path: key.to_owned(),
             why: "it is damaged, or its type or size is not supported".to_owned(),
         })?;
-    let (public, mut own) = (signing.public_key().map(|it| it.to_vec()), None);
+    let public = signing.public_key().map(|it| it.to_vec());
+    let mut own = None;
     for (index, der) in chain.iter().enumerate() {
         let (_, parsed) =
             X509Certificate::from_der(der).map_err(|_| FileError::BadCertificate {

@@ -101,7 +101,8 @@ impl SignatureVerificationAlgorithm for AsIssued<'_> {
 
 /// Splits a constructed DER value into the encodings of its elements.
 pub(super) fn children(der: &[u8]) -> Option<Vec<&[u8]>> {
-    let (mut rest, mut all) = (Any::from_der(der).ok()?.1.data, Vec::new());
+    let mut rest = Any::from_der(der).ok()?.1.data;
+    let mut all = Vec::new();
     while !rest.is_empty() {
         let (tail, _) = Any::from_der(rest).ok()?;
         all.push(&rest[..rest.len() - tail.len()]);

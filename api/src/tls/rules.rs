@@ -158,7 +158,8 @@ pub(super) fn check_issuer(
     purpose: Purpose,
     now_s: i64,
 ) -> Result<(), Unusable> {
-    let (name, validity) = (ca.subject(), ca.validity());
+    let name = ca.subject();
+    let validity = ca.validity();
     let [from, to] = [validity.not_before, validity.not_after].map(|time| time.timestamp());
     if !(from..=to).contains(&now_s) {
         let [from, to] = [from, to].map(utc);
@@ -226,7 +227,9 @@ pub(super) fn check_issuer(
 /// If any certificate requires a policy, all certificates must share a policy and none may have
 /// policy mappings. This is stricter than RFC 5280, which Go implements in full.
 pub(super) fn check_policies(chain: &[X509Certificate<'_>]) -> Result<(), Unusable> {
-    let (mut is_required, mut is_mapped, mut any_counts) = (false, false, true);
+    let mut is_required = false;
+    let mut is_mapped = false;
+    let mut any_counts = true;
     let mut lists = vec![Vec::new(); chain.len()];
     for (below, (certificate, list)) in chain.iter().zip(&mut lists).enumerate() {
         for extension in certificate.iter_extensions() {

@@ -18,9 +18,11 @@ const PLAIN: Change = |_| {};
 /// Issues a chain from the trusted CA to the leaf. Each element of `changes` customizes one
 /// certificate. Serial numbers count from 1.
 fn chain(changes: &[Change]) -> (Trust, Vec<CertificateDer<'static>>) {
-    let (mut ders, mut parent) = (Vec::new(), None);
+    let mut ders = Vec::new();
+    let mut parent = None;
     for (position, change) in changes.iter().enumerate() {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        let mut params = CertificateParams::default();
+        let key = KeyPair::generate().unwrap();
         params.serial_number = Some((position as u64 + 1).into());
         params.distinguished_name = DistinguishedName::new();
         params

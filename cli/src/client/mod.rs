@@ -79,7 +79,8 @@ impl Client {
 
     /// Returns the client of the partition that stores a key, for its history, lease or lock.
     pub async fn for_key(&self, key: &[u8]) -> Result<Client, Failure> {
-        let (what, api) = (format!("key {}", shown(key)), self.api.for_key(key).await);
+        let what = format!("key {}", shown(key));
+        let api = self.api.for_key(key).await;
         Ok(Client::of(&api.map_err(self.explain(&what))?))
     }
 
@@ -163,7 +164,8 @@ impl Client {
 
     /// Returns a function that converts an error of this client to a message and an exit code.
     pub fn explain(&self, what: &str) -> impl Fn(Error) -> Failure {
-        let (timeout, own) = (self.api.timeout(), self.endpoints().urls());
+        let timeout = self.api.timeout();
+        let own = self.endpoints().urls();
         let remedy = move |endpoint: &String, why: &str| match own.contains(endpoint) {
             _ if why.contains("requires a client certificate") => {
                 "Pass a client certificate with --cert and --key."

@@ -150,7 +150,8 @@ fn node_flags() -> Vec<String> {
 
 /// Returns the subcommand that `words` select, and the argument that the next word would fill.
 fn place<'a>(mut command: &'a Command, words: &[String]) -> (&'a Command, Option<&'a Arg>) {
-    let (mut option, mut positionals) = (None, 0);
+    let mut option = None;
+    let mut positionals = 0;
     for word in words {
         if option.take().is_some() {
             continue;
@@ -202,7 +203,8 @@ async fn keys(tree: &Command, words: &[String], word: &str) -> Option<Vec<String
         limit: KEYS_MAX,
         ..ChildrenRequest::default()
     };
-    let (router, mut names) = (client(tree, words)?.router().await.ok()?, BTreeSet::new());
+    let router = client(tree, words)?.router().await.ok()?;
+    let mut names = BTreeSet::new();
     for (_, partition) in router.partitions() {
         let page = children(&Client::of(partition), request.clone())
             .await

@@ -141,7 +141,8 @@ fn read_bounded(
     name: &str,
     mib_max: u64,
 ) -> Result<Vec<u8>, Failure> {
-    let (mut bytes, bytes_max) = (Vec::new(), mib_max << 20);
+    let mut bytes = Vec::new();
+    let bytes_max = mib_max << 20;
     let why = match source.and_then(|it| it.take(bytes_max + 1).read_to_end(&mut bytes)) {
         Ok(len) if len as u64 <= bytes_max => return Ok(bytes),
         Ok(_) => {

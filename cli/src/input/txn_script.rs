@@ -45,7 +45,8 @@ pub fn parse(script: &[u8]) -> Result<TxnRequest, String> {
     let text = quorate_api::text::decode(script).map_err(|why| format!("it {why}"))?;
     let syntax = syntax(script);
     let mut txn = TxnRequest::default();
-    let (mut section, mut blank_lines) = (None, 0);
+    let mut section = None;
+    let mut blank_lines = 0;
     for (number, line) in text.lines().enumerate() {
         match syntax {
             Syntax::Quorate => statement(line, &mut section, &mut txn),
@@ -317,7 +318,8 @@ fn del(words: &[Word], flags: &Flags) -> Result<DeleteRangeRequest, String> {
 }
 
 fn key_and_end(verb: &str, words: &[Word], flags: &Flags) -> Result<KeyRange, String> {
-    let (prefix, from_key) = (flags.has("--prefix"), flags.has("--from-key"));
+    let prefix = flags.has("--prefix");
+    let from_key = flags.has("--from-key");
     match words {
         [key] => range(&key.bytes, None, prefix, from_key),
         [key, end] => range(&key.bytes, Some(&end.bytes), prefix, from_key),

@@ -30,7 +30,8 @@ impl Word {
 type Line<'a> = Peekable<Chars<'a>>;
 
 pub fn split(line: &str) -> Result<Vec<Word>, String> {
-    let (mut words, mut line) = (Vec::new(), line.chars().peekable());
+    let mut words = Vec::new();
+    let mut line = line.chars().peekable();
     loop {
         while line.next_if(|c| c.is_whitespace()).is_some() {}
         match line.peek() {
@@ -56,7 +57,8 @@ pub fn split(line: &str) -> Result<Vec<Word>, String> {
 }
 
 fn word(line: &mut Line<'_>) -> Result<Word, String> {
-    let (mut word, mut last) = (Word::default(), None);
+    let mut word = Word::default();
+    let mut last = None;
     while let Some(c) = line.next_if(|c| !c.is_whitespace()) {
         let is_option = word.bytes.starts_with(b"-") && last == Some('=');
         let may_open = last.is_none() || is_option || word.quoted && last != Some(c);

@@ -206,7 +206,8 @@ impl Cluster {
     pub fn best_pod(&self) -> Result<&str, Failure> {
         self.check_awake()?;
         if self.status.phase.as_deref() == Some("Standby") {
-            let (name, namespace) = (&self.name, &self.namespace);
+            let name = &self.name;
+            let namespace = &self.namespace;
             return Err(Failure::refused(format!(
                 "{name} is a standby, which serves no clients. To fail over to it: kubectl quorate promote {name} -n {namespace}"
             )));
@@ -301,7 +302,8 @@ impl Cluster {
         if self.object["spec"]["hibernate"] != true {
             return Ok(());
         }
-        let (name, namespace) = (&self.name, &self.namespace);
+        let name = &self.name;
+        let namespace = &self.namespace;
         Err(Failure::refused(format!(
             "{name} is hibernated. Start it first: kubectl quorate wake {name} -n {namespace}"
         )))

@@ -112,7 +112,8 @@ fn is_expected(cluster: &Cluster, condition: &ConditionStatus) -> bool {
 /// Fills the placeholders of a remedy, so that its commands can be pasted. It prefers a pod that
 /// `message` names, because a removed learner is no longer in the status.
 pub fn filled(cluster: &Cluster, template: &str, message: &str) -> String {
-    let (members, stem) = (&cluster.status.members, format!("{}-", cluster.name));
+    let members = &cluster.status.members;
+    let stem = format!("{}-", cluster.name);
     let named = message.split(&stem).skip(1).filter_map(|rest| {
         let ordinal = rest.split(|it: char| !it.is_ascii_digit()).next()?;
         (!ordinal.is_empty()).then(|| format!("{stem}{ordinal}"))

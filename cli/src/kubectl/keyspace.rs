@@ -26,7 +26,8 @@ pub struct Tenant {
 impl Tenant {
     fn of(object: &Value) -> Self {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let (metadata, status) = (&object["metadata"], &object["status"]);
+        let metadata = &object["metadata"];
+        let status = &object["status"];
         let mut conditions = status["conditions"].as_array().into_iter().flatten();
         let is_current = status["observedGeneration"] == metadata["generation"];
         let ready = conditions

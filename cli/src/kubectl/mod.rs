@@ -150,7 +150,8 @@ enum Verb {
 /// Moves the plugin's options to the front, because clap parses nothing after a client command.
 /// Arguments after `--` stay in place.
 fn reordered(words: &[OsString]) -> Vec<OsString> {
-    let (mut ours, mut rest) = (vec![OsString::from("kubectl quorate")], Vec::new());
+    let mut ours = vec![OsString::from("kubectl quorate")];
+    let mut rest = Vec::new();
     let mut words = words.iter().cloned();
     while let Some(word) = words.next() {
         let text = word.to_string_lossy().into_owned();
@@ -190,7 +191,8 @@ pub async fn run(words: &[OsString]) -> Result<ExitCode, Failure> {
             return Err(cluster.logs(pod.as_deref(), &flags));
         }
         Verb::Console { named, port } => {
-            let (cluster, stop) = (Cluster::find(kubectl, named.name).await?, stop_signals()?);
+            let cluster = Cluster::find(kubectl, named.name).await?;
+            let stop = stop_signals()?;
             tokio::select! {
                 served = console::serve(&cluster, port.unwrap_or(0)) => served?,
                 () = stop => {}

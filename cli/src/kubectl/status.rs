@@ -183,7 +183,8 @@ fn screen(cluster: &Cluster) -> String {
         wrapped(&format!("Also: {}. See: {command}", reasons.join(", ")))
     );
     let brief = if reasons.is_empty() { "" } else { &brief };
-    let (all, unready) = (members(cluster, |_| true), members(cluster, |it| !it.ready));
+    let all = members(cluster, |_| true);
+    let unready = members(cluster, |it| !it.ready);
     let accounts = [
         whole(&all, &first, &others.concat()),
         whole(&all, &first, brief),

@@ -65,8 +65,9 @@ impl Tunnel {
             if tls.is_some() { "s" } else { "" },
             listener.local_addr().map_err(local)?
         );
-        let (kubectl, pod, mut forwarding) =
-            (cluster.kubectl.clone(), pod.to_owned(), JoinSet::new());
+        let kubectl = cluster.kubectl.clone();
+        let pod = pod.to_owned();
+        let mut forwarding = JoinSet::new();
         forwarding.spawn(async move {
             while let Ok((mut client, _)) = listener.accept().await {
                 if let Some(mut member) = forward.connect(&kubectl, &pod).await {
@@ -143,7 +144,8 @@ impl Forward {
 /// Writes the client certificate that the operator issues for applications to `folder`. If the
 /// operator issues none, only the CA is used, because the members' key is not meant for clients.
 async fn credentials(cluster: &Cluster, folder: &Path) -> Result<Option<TlsArgs>, Failure> {
-    let (spec, name) = (&cluster.object["spec"]["tls"]["client"], &cluster.name);
+    let spec = &cluster.object["spec"]["tls"]["client"];
+    let name = &cluster.name;
     if spec["mode"] == "Disabled" {
         return Ok(None);
     }

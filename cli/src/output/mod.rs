@@ -236,7 +236,9 @@ pub fn counted(count: usize, noun: &str) -> String {
 /// Formats a number of bytes in binary units, such as `1.5 KiB`.
 pub fn size(bytes: i64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let (mut whole, mut rest, mut unit) = (bytes.max(0), 0, 0);
+    let mut whole = bytes.max(0);
+    let mut rest = 0;
+    let mut unit = 0;
     while whole >= 1024 && unit + 1 < UNITS.len() {
         rest = whole % 1024 * 10 / 1024;
         whole /= 1024;

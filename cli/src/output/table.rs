@@ -62,7 +62,8 @@ impl Table {
             return self.to_string();
         }
         columns.retain(|it| self.rows[1..].iter().any(|row| !cell(row, *it).is_empty()));
-        let (mut kept, mut hidden) = (columns.clone(), Vec::new());
+        let mut kept = columns.clone();
+        let mut hidden = Vec::new();
         for column in &self.optional {
             if total(&kept, NARROW_GAP) > width {
                 hidden.extend(kept.extract_if(.., |it| it == column));
@@ -91,7 +92,8 @@ impl Table {
 
     /// Aligns `columns`, and wraps the last one at `last_width`.
     fn aligned(&self, columns: &[usize], gap: usize, last_width: usize) -> String {
-        let (widths, mut text) = (self.widths(), String::new());
+        let widths = self.widths();
+        let mut text = String::new();
         let Some((last, others)) = columns.split_last() else {
             return text;
         };
@@ -143,7 +145,8 @@ fn padded(text: &str, width: usize) -> String {
 /// Returns `start` followed by `text`, which is wrapped at `width` and indented to the end of
 /// `start`. Lines break after a space where possible.
 fn hanging(start: &str, mut text: &str, width: usize) -> String {
-    let (mut lines, mut start) = (String::new(), start.to_owned());
+    let mut lines = String::new();
+    let mut start = start.to_owned();
     loop {
         let end = match text.char_indices().nth(width) {
             Some((limit, _)) => text[..limit].rfind(' ').map_or(limit, |space| space + 1),

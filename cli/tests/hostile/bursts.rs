@@ -21,7 +21,8 @@ fn receive(client: &mut Http2, stream: u32) -> Vec<u8> {
 fn cancelled_calls_do_not_fail_a_put_on_the_same_connection() {
     let member = Member::with_a_key();
     let mut client = Http2::connect(member.client_port(), OPEN_WINDOW);
-    let (mut read, mut write) = (pb::RangeRequest::default(), pb::PutRequest::default());
+    let mut read = pb::RangeRequest::default();
+    let mut write = pb::PutRequest::default();
     (read.key, write.key) = ("before".into(), "after".into());
     for revision in 3..33 {
         let put = client.call("/etcdserverpb.KV/Put", &write);

@@ -101,7 +101,8 @@ impl Member {
 
     /// Waits until the member is ready or has exited. Returns the exit code if it has exited.
     pub fn wait_settled(&mut self) -> Option<i32> {
-        let (base, log) = (self.base, self.aside("log"));
+        let base = self.base;
+        let log = self.aside("log");
         let process = self.process.as_mut().expect("it was started");
         let mut code = None;
         let log = || fs::read_to_string(&log).unwrap_or_default();

@@ -111,7 +111,8 @@ fn delete_watched(member: &Member, watchers: usize) {
 /// Passes a lock from one lease to a waiting one, using the Election service that locks build on.
 async fn hand_over_lock(channel: &Channel, [first, second]: [i64; 2]) -> Result<(), Status> {
     let acquire = async |lease| {
-        let (name, value) = ("lock".into(), Default::default());
+        let name = "lock".into();
+        let value = Default::default();
         let mut stub = client::election(channel.clone());
         let won = stub.campaign(CampaignRequest { name, lease, value });
         Ok::<_, Status>(won.await?.into_inner().leader)
@@ -127,7 +128,8 @@ async fn hand_over_lock(channel: &Channel, [first, second]: [i64; 2]) -> Result<
 
 /// Runs the well-behaved client until `ends` is set. It uses KV calls, a watch, leases and a lock.
 async fn behave(channel: Channel, done: &AtomicUsize, ends: &AtomicBool) -> Result<(), Status> {
-    let (mut kv, mut lease) = (client::kv(channel.clone()), client::lease(channel.clone()));
+    let mut kv = client::kv(channel.clone());
+    let mut lease = client::lease(channel.clone());
     for id in [1, 2] {
         lease
             .lease_grant(pb::LeaseGrantRequest { id, ttl: 600 })
@@ -175,11 +177,9 @@ async fn behave(channel: Channel, done: &AtomicUsize, ends: &AtomicBool) -> Resu
 
 /// Runs `abuse` next to the well-behaved client, and keeps its result (such as sockets) alive.
 fn survives<T>(member: &Member, abuse: impl FnOnce() -> T) {
-    let (done, ends, before) = (
-        AtomicUsize::new(0),
-        AtomicBool::new(false),
-        member.memory_bytes_max(),
-    );
+    let done = AtomicUsize::new(0);
+    let ends = AtomicBool::new(false);
+    let before = member.memory_bytes_max();
     std::thread::scope(|scope| {
         let _end = scopeguard::guard((), |()| ends.store(true, Relaxed));
         let neighbor = scope.spawn(|| connected(member, async |it| behave(it, &done, &ends).await));

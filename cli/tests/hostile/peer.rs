@@ -54,11 +54,14 @@ impl FakePeer {
             answer: Arc::new(Mutex::new(answer)),
             callers: Arc::default(),
         };
-        let (id, life) = (Arc::clone(&peer.id), peer.life);
-        let (answer, callers) = (Arc::clone(&peer.answer), Arc::clone(&peer.callers));
+        let id = Arc::clone(&peer.id);
+        let life = peer.life;
+        let answer = Arc::clone(&peer.answer);
+        let callers = Arc::clone(&peer.callers);
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let (id, answer) = (Arc::clone(&id), Arc::clone(&answer));
+                let id = Arc::clone(&id);
+                let answer = Arc::clone(&answer);
                 let callers = Arc::clone(&callers);
                 std::thread::spawn(move || {
                     // Ignore failures, because the caller can disconnect at any time.

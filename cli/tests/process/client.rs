@@ -18,7 +18,8 @@ const FILL: &str = r#"seq 2000 | sed 's/.*/{"key":"k\/&","value":"v"}/' | quorat
 /// forwarded to `member`. Without one, nothing responds, as with a frozen process.
 fn listen(member: Option<u16>) -> (u16, Receiver<TcpStream>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let (port, (sender, accepted)) = (listener.local_addr().expect("bound").port(), channel(1000));
+    let port = listener.local_addr().expect("bound").port();
+    let (sender, accepted) = channel(1000);
     let clone = |stream: &TcpStream| stream.try_clone().expect("a handle");
     spawn(move || {
         for client in listener.incoming().flatten() {
@@ -54,8 +55,8 @@ fn put(key: &str, bytes: usize) -> PutRequest {
 #[test]
 fn bulk_commands_use_one_connection_and_wait_for_a_frozen_member_once() {
     let cluster = Cluster::start();
-    let ((frozen, mut ignored), (proxy, mut forwarded)) =
-        (listen(None), listen(Some(cluster.port(0))));
+    let (frozen, mut ignored) = listen(None);
+    let (proxy, mut forwarded) = listen(Some(cluster.port(0)));
     let endpoints = format!("--endpoints=127.0.0.1:{frozen},127.0.0.1:{proxy}");
     for command in [FILL, "quorate export", "quorate put written once"] {
         run(&cluster, &format!("{command} {endpoints}"));
@@ -124,7 +125,8 @@ async fn client_renews_a_revoked_token_and_an_outdated_routing_table() {
 async fn scan_and_watch_fail_when_the_cluster_is_wiped_and_refilled() {
     let mut cluster = Cluster::start();
     run(&cluster, FILL);
-    let (client, all) = (client(&cluster), KeyRange::prefix(b"k/"));
+    let client = client(&cluster);
+    let all = KeyRange::prefix(b"k/");
     let mut request = WatchCreateRequest::default();
     (request.key, request.range_end) = (all.key.clone(), all.range_end.clone());
     let mut watch = client.watch(request).await.unwrap();

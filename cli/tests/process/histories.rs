@@ -92,7 +92,8 @@ fn watch(ports: [u16; 3], first: usize) -> Vec<(Event, Instant)> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    let (runtime, mut heard) = (runtime.expect("a runtime"), Vec::<(Event, Instant)>::new());
+    let runtime = runtime.expect("a runtime");
+    let mut heard = Vec::<(Event, Instant)>::new();
     for port in ports.into_iter().cycle().skip(first) {
         if runtime.block_on(follow(port, &mut heard)).is_some() {
             break;
@@ -139,7 +140,8 @@ async fn follow(port: u16, heard: &mut Vec<(Event, Instant)>) -> Option<()> {
 fn hold(port: u16, stop: &AtomicBool) -> BTreeMap<String, Instant> {
     let mut promised = BTreeMap::new();
     for number in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
-        let (key, sent) = (format!("held-{port}-{number}"), now());
+        let key = format!("held-{port}-{number}");
+        let sent = now();
         let path = format!("/key/{key}?ttl={}", TTL.as_secs());
         let Ok((200, put)) = json(port, "PUT", &path, r#"{"value":""}"#) else {
             std::thread::sleep(Duration::from_millis(5)); // poll interval

@@ -10,7 +10,8 @@ const FILL: &str = r#"seq 300 | sed 's/.*/{"key":"app\/&","value":"&"}/' >keys.j
 /// Runs a script on a terminal of 80 columns, with the first member as the only endpoint. Returns
 /// everything that was written, and the final screen.
 fn on_terminal(cluster: &Cluster, script: &str) -> (String, String) {
-    let (dir, binary) = (cluster.dir.path(), guard::quorate());
+    let dir = cluster.dir.path();
+    let binary = guard::quorate();
     let script = format!(
         "cd {}; quorate() {{ {} --timeout 30s \"$@\"; }}; {script}; echo THE END",
         dir.display(),
@@ -29,7 +30,8 @@ fn on_terminal(cluster: &Cluster, script: &str) -> (String, String) {
 
 #[test]
 fn long_commands_show_a_bar_on_a_terminal_and_erase_it() {
-    let (cluster, target) = (Cluster::start(), Cluster::start());
+    let cluster = Cluster::start();
+    let target = Cluster::start();
     run(&cluster, FILL);
     let migrate = format!(
         "quorate migrate --finish --from $QUORATE_ENDPOINTS --endpoints 127.0.0.1:{}",
@@ -116,10 +118,8 @@ fn hints_appear_only_on_a_terminal() {
 
 #[test]
 fn saving_a_snapshot_reports_that_it_replaced_a_file() {
-    let (cluster, save) = (
-        Cluster::start(),
-        "quorate snapshot save backup.db 2>&1 >/dev/null",
-    );
+    let cluster = Cluster::start();
+    let save = "quorate snapshot save backup.db 2>&1 >/dev/null";
     assert_eq!(run(&cluster, save), "");
     assert_eq!(
         run(&cluster, save),

@@ -101,11 +101,13 @@ fn snapshot_corrupted_in_transit_leaves_no_file() {
     let cluster = Cluster::start();
     run(&cluster, "quorate put a $(printf %09999d 0 | tr 0 x)");
     let relay = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (address, port) = (relay.local_addr().unwrap(), cluster.port(0));
+    let address = relay.local_addr().unwrap();
+    let port = cluster.port(0);
     std::thread::spawn(move || -> std::io::Result<()> {
         let (mut client, _) = relay.accept()?;
         let mut member = TcpStream::connect(("127.0.0.1", port))?;
-        let (mut from, mut to) = (client.try_clone()?, member.try_clone()?);
+        let mut from = client.try_clone()?;
+        let mut to = member.try_clone()?;
         std::thread::spawn(move || std::io::copy(&mut from, &mut to));
         let mut buffer = [0; 4096];
         while let len @ 1.. = member.read(&mut buffer)? {
@@ -124,7 +126,8 @@ fn snapshot_corrupted_in_transit_leaves_no_file() {
 
 #[test]
 fn interrupted_migration_resumes_and_keeps_keys_of_other_clients() {
-    let (old, new) = (Cluster::start(), Cluster::start());
+    let old = Cluster::start();
+    let new = Cluster::start();
     let migrate = format!("quorate migrate --from 127.0.0.1:{}", old.port(0));
     let refused = || run(&new, &format!("! {migrate} --finish 2>&1"));
     let itself = run(&new, "! quorate migrate --from $QUORATE_ENDPOINTS 2>&1");
@@ -154,7 +157,8 @@ fn interrupted_migration_resumes_and_keeps_keys_of_other_clients() {
 #[test]
 fn clients_are_served_on_a_unix_socket_and_on_an_http_only_port() {
     let mut cluster = Cluster::start();
-    let (socket, port) = (cluster.dir.path().join("socket"), cluster.port(0));
+    let socket = cluster.dir.path().join("socket");
+    let port = cluster.port(0);
     // Start twice, so that the second start must replace the socket file left by the first.
     for _ in 0..2 {
         cluster.kill(0);
@@ -199,7 +203,8 @@ fn clients_are_served_on_a_unix_socket_and_on_an_http_only_port() {
 
 #[test]
 fn migrate_rejects_a_wiped_source_and_keeps_the_copied_keys() {
-    let (mut old, new) = (Cluster::start(), Cluster::start());
+    let mut old = Cluster::start();
+    let new = Cluster::start();
     run(&old, "quorate put a precious");
     copy_and_kill(&old, &new);
     (0..3).for_each(|slot| old.kill(slot));

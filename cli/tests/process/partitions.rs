@@ -186,7 +186,9 @@ fn keyspace_move_preserves_concurrent_writes_large_values_and_locks() {
     let mut holder = lock.stdin(Stdio::piped()).spawn().unwrap();
     let held = || sh.json(&format!("get held/ --prefix {SHOP}"))["kvs"][0].clone();
     wait_for("the lock", || !held().is_null());
-    let (before, attempts, mut acknowledged) = (held(), AtomicUsize::new(0), Vec::new());
+    let before = held();
+    let attempts = AtomicUsize::new(0);
+    let mut acknowledged = Vec::new();
     std::thread::scope(|scope| {
         let mover = scope.spawn(|| {
             wait_for("some writes", || attempts.load(SeqCst) > 2);

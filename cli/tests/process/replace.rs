@@ -47,7 +47,8 @@ fn replaced_after(mishap: impl FnOnce(&mut Up)) {
     let mut up = Up::new(3);
     up.start();
     up.wait_voters(3);
-    let (cluster, before) = (up.status("/clusterUUID"), ids(&up));
+    let cluster = up.status("/clusterUUID");
+    let before = ids(&up);
     let writers = Writers::start(&[up.port(0), up.port(2)]);
     wait_for("some writes", || writers.acknowledged() > 20);
     mishap(&mut up);

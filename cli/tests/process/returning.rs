@@ -146,7 +146,8 @@ fn returning_member_catches_up_with_bounded_traffic_and_memory() {
     let leader = (0..3)
         .find(|slot| status(&cluster, *slot, "role") == "leader")
         .expect("members that are ready have a leader");
-    let (away, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let away = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     let member = status(&cluster, away, "member_id");
     let load = Load::start(cluster.port(leader));
     load.wait_writes(WRITES_BEFORE);

@@ -52,7 +52,8 @@ fn every_command_that_takes_a_key_reaches_its_partition() {
         ["app/b", "app/o/2"].map(|key| format!(r#"{{"key":"{key}","value":"imported"}}"#));
     fs::write(sh.0.path().join("import.jsonl"), records.join("\n")).unwrap();
     fs::write(sh.0.path().join("txn"), "then get app/o/1\n").unwrap();
-    let (mut before_import, mut failed) = (String::new(), Vec::new());
+    let mut before_import = String::new();
+    let mut failed = Vec::new();
     for (line, expected) in COMMANDS {
         if line.starts_with("import") {
             let newest = &sh.json(&format!("history app/o/1 {SHOP}"))["changes"][0];

@@ -42,7 +42,9 @@ impl Watch {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = stop.clone();
         let thread = std::thread::spawn(move || {
-            let (runtime, mut most, mut looks) = (runtime(), 0, 0);
+            let runtime = runtime();
+            let mut most = 0;
+            let mut looks = 0;
             while !stopped.load(Ordering::Relaxed) {
                 for port in &ports {
                     if let Some(members) = runtime.block_on(members(*port)) {

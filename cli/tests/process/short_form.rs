@@ -39,7 +39,8 @@ fn start(dir: &std::path::Path, base: u16, node: u16) -> Child {
 
 #[test]
 fn mismatched_peer_lists_at_bootstrap_are_both_logged() {
-    let (dir, base) = (tempfile::tempdir().expect("a folder"), free_ports());
+    let dir = tempfile::tempdir().expect("a folder");
+    let base = free_ports();
     let args = [
         "--id=node2".to_owned(),
         format!("--port={}", base + 2),
@@ -131,7 +132,8 @@ fn called_as_etcd_with_etcds_flags_three_members_form_a_cluster() {
         .collect();
     let mut nodes = Nodes(Vec::new());
     for n in 0..3 {
-        let (client, peer) = (url(base + 10 * n), url(base + 10 * n + 1));
+        let client = url(base + 10 * n);
+        let peer = url(base + 10 * n + 1);
         let log = std::fs::File::create(dir.path().join(format!("infra{n}.log"))).expect("a log");
         let child = Command::new(&etcd)
             .args(["--name", &format!("infra{n}")])

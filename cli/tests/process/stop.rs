@@ -19,10 +19,8 @@ fn log_since_sigterm(cluster: &Cluster, slot: usize) -> String {
 fn assert_no_timeout(log: &str) {
     let count = |what| log.matches(what).count();
     assert_eq!(count("QuorumLost"), 0, "{log}");
-    let (given_up, gone) = (
-        "leadership transfer aborted",
-        "the target of the leadership transfer disconnected",
-    );
+    let given_up = "leadership transfer aborted";
+    let gone = "the target of the leadership transfer disconnected";
     assert!(count(given_up) <= count(gone), "{log}");
 }
 

@@ -126,10 +126,8 @@ fn keyspace_export_and_import_preserve_keys_leases_and_revisions() {
     ] {
         sh.ok(&format!("put {words} {SHOP}"));
     }
-    let (all, last) = (
-        format!("get a --from-key {SHOP}"),
-        revision_of(&sh, "put outside x"),
-    );
+    let all = format!("get a --from-key {SHOP}");
+    let last = revision_of(&sh, "put outside x");
     let original = sh.json(&all)["kvs"].take();
     sh.ok("keyspace export shop shop.db");
     let status = sh.json("snapshot status shop.db");

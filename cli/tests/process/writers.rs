@@ -56,7 +56,9 @@ impl Writers {
             .iter()
             .enumerate()
             .map(|(writer, port)| {
-                let (stop, count, gap) = (stop.clone(), acknowledged.clone(), gap.clone());
+                let stop = stop.clone();
+                let count = acknowledged.clone();
+                let gap = gap.clone();
                 let port = *port;
                 std::thread::spawn(move || write(writer, port, &stop, &count, &gap))
             })

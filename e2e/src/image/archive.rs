@@ -258,7 +258,8 @@ mod tests {
 
     #[test]
     fn image_archive_is_byte_for_byte_reproducible() {
-        let (one, two) = (archive(&sample()), archive(&sample()));
+        let one = archive(&sample());
+        let two = archive(&sample());
         assert_eq!(one.expect("one"), two.expect("two"));
     }
 

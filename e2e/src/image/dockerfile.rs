@@ -11,7 +11,8 @@ use quorate_support::{notices, shell};
 #[test]
 fn dockerfile_matches_the_image_that_xtask_builds() {
     let read = |name| shell::read(&shell::root().join(name)).expect("a file of the repository");
-    let (dockerfile, toolchain) = (read("Dockerfile"), read("rust-toolchain.toml"));
+    let dockerfile = read("Dockerfile");
+    let toolchain = read("rust-toolchain.toml");
     let mut lines = toolchain.lines();
     let toolchain = lines.find_map(|line| line.strip_prefix("channel = "));
     let toolchain = toolchain.expect("a channel").trim_matches('"');

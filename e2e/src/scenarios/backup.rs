@@ -96,7 +96,8 @@ impl<'a> Setup<'a> {
                  {namespace}}}, stringData: {{{entries}}}}}\n"
             )
         };
-        let (id, password) = (&key.id, &key.secret);
+        let id = &key.id;
+        let password = &key.secret;
         let credentials = format!("AWS_ACCESS_KEY_ID: '{id}', AWS_SECRET_ACCESS_KEY: '{password}'");
         let keys = format!("keys: '{}'", self.server.keys[0].secret.repeat(2));
         self.kube
@@ -164,7 +165,8 @@ fn wait_for_status(cluster: &Cluster, what: &str, holds: impl Fn(&Value) -> bool
 fn rotate_credentials(setup: &Setup, cluster: &Cluster) -> Result<()> {
     let pods = cluster.pods();
     cluster.expect_warnings()?;
-    let (unknown, next) = (s3::Key::random()?, &setup.server.keys[1]);
+    let unknown = s3::Key::random()?;
+    let next = &setup.server.keys[1];
     for (key, reason) in [(&unknown, "Denied"), (next, "Ready")] {
         setup.apply_secrets(NAMESPACE, key)?;
         wait_for_status(cluster, &format!("BackupReady is {reason}"), |object| {

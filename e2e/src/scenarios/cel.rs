@@ -281,7 +281,8 @@ mod tests {
     #[test]
     fn cel_test_cases_parse_and_their_valid_and_invalid_objects_differ() {
         for case in cases() {
-            let (accepted, refused) = (patched(case.accepted), patched(case.refused));
+            let accepted = patched(case.accepted);
+            let refused = patched(case.refused);
             assert_ne!(
                 accepted.expect("JSON"),
                 refused.expect("JSON"),

@@ -98,7 +98,8 @@ impl Killer {
     pub fn start(kube: &Kube) -> Result<Self> {
         let kube = kube.clone();
         let (stop, kills): (Arc<AtomicBool>, Arc<AtomicUsize>) = Default::default();
-        let (stopped, counted) = (stop.clone(), kills.clone());
+        let stopped = stop.clone();
+        let counted = kills.clone();
         let thread = std::thread::spawn(move || {
             let mut moments = RandomPauses(u64::from(std::process::id()) << 32 | 1);
             while !stopped.load(Ordering::Relaxed) {

@@ -159,7 +159,8 @@ impl Cluster {
 
     /// Returns the metrics of a pod through the API server's proxy.
     pub fn metrics(&self, pod: &str) -> Result<String> {
-        let (namespace, port) = (&self.namespace, METRICS_PORT);
+        let namespace = &self.namespace;
+        let port = METRICS_PORT;
         let page = format!("/api/v1/namespaces/{namespace}/pods/{pod}:{port}/proxy/metrics");
         self.kube.kubectl(&["get", "--raw", &page])
     }
@@ -433,7 +434,9 @@ pub fn conditions(object: &Value) -> String {
     let conditions = object["status"]["conditions"].as_array();
     let line = |condition: &Value| {
         let word = |name: &str| text(&condition[name]);
-        let (type_, status, reason) = (word("type"), word("status"), word("reason"));
+        let type_ = word("type");
+        let status = word("status");
+        let reason = word("reason");
         format!("{type_}={status} {reason}: {}\n", word("message"))
     };
     conditions.into_iter().flatten().map(line).collect()
@@ -453,7 +456,8 @@ mod tests {
 
     #[test]
     fn peak_count_of_down_voters_excludes_removed_members() {
-        let (mut down, mut pods) = (Down::default(), Objects::new());
+        let mut down = Down::default();
+        let mut pods = Objects::new();
         let mut show = |name: &str, pod: Option<Value>| {
             match pod {
                 Some(pod) => drop(pods.insert(name.to_owned(), pod)),

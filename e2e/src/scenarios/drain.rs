@@ -141,7 +141,8 @@ impl Drop for Writer {
 }
 
 fn write(mut client: Client, shared: &Shared) -> Result<()> {
-    let (mut count, mut last) = (0, now());
+    let mut count = 0;
+    let mut last = now();
     while !shared.is_stopped.load(Ordering::Relaxed) {
         let put = client.ask("PUT", &format!("/key/k{count:06}"), r#"{"value":"v"}"#);
         if put.is_ok() {

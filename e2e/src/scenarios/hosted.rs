@@ -86,10 +86,8 @@ struct Guest<'a> {
 impl<'a> Guest<'a> {
     fn start(pool: &'a Cluster, name: &str, port: u16) -> Result<Self> {
         wait_for(pool, name, "Ready")?;
-        let (kube, status) = (
-            pool.kube(),
-            pool.json(&["get", "kvk", name])?["status"].take(),
-        );
+        let kube = pool.kube();
+        let status = pool.json(&["get", "kvk", name])?["status"].take();
         let folder = kube.run().join("tmp").join(NAMESPACE).join(name);
         std::fs::create_dir_all(&folder)?;
         let Files { trusted, identity } =
@@ -103,10 +101,8 @@ impl<'a> Guest<'a> {
             hosts += &format!("{address} {service}.{NAMESPACE}.svc\n");
         }
         std::fs::write(folder.join("hosts"), hosts)?;
-        let (certs, log) = (
-            kube.run().join("certs"),
-            File::create(kube.run().log(name))?,
-        );
+        let certs = kube.run().join("certs");
+        let log = File::create(kube.run().log(name))?;
         let paths = [
             ("etcd-cafile", trusted),
             ("etcd-certfile", certificate),

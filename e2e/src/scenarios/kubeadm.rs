@@ -168,7 +168,8 @@ fn move_twice(kube: &Kube) -> Result<()> {
     let mut seen = 0;
     let attempts = [1, 2].map(|attempt| steps.map(|step| (attempt, step)));
     for (attempt, (heading, then, replicas)) in attempts.concat() {
-        let (stored, began) = (objects(kube)?, now());
+        let stored = objects(kube)?;
+        let began = now();
         run(kube, attempt, &section(heading)?).context(heading)?;
         let seconds = seconds_since(began);
         let lost = Vec::from_iter(stored.difference(&objects(kube)?).cloned());
@@ -207,7 +208,8 @@ fn prepare(kube: &Kube) -> Result<()> {
     for (name, target) in links {
         symlink(target, dir.join(name))?;
     }
-    let (version, address) = ("kubeadm.k8s.io/v1beta4", Node::FIRST.address(Family::V4));
+    let version = "kubeadm.k8s.io/v1beta4";
+    let address = Node::FIRST.address(Family::V4);
     let socket = format!("unix://{}", kube.run().containerd(Node::FIRST).display());
     let node = json!({
         "apiVersion": version, "kind": "InitConfiguration",
@@ -235,7 +237,8 @@ fn section(heading: &str) -> Result<String> {
 
 /// Runs commands as root on the node, after the guide's preparation.
 fn run(kube: &Kube, attempt: u32, commands: &str) -> Result<()> {
-    let (run, dir) = (kube.run(), kube.run().join("guide"));
+    let run = kube.run();
+    let dir = kube.run().join("guide");
     let script = format!(
         "cd {dir:?}\nPATH=$PWD:$PATH\n{}\n{commands}",
         section("Prepare each node")?

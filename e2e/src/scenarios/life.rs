@@ -138,7 +138,8 @@ pub fn delete_pod(cluster: &Cluster, pod: &str) -> Result<()> {
 /// Deletes a member's PVC and pod, and waits until a new member on a new PVC replaces it.
 pub fn delete_with_claim(cluster: &Cluster, slot: usize) -> Result<()> {
     cluster.expect_warnings()?;
-    let (pod, claim) = (cluster.pod(slot), format!("data-{}", cluster.pod(slot)));
+    let pod = cluster.pod(slot);
+    let claim = format!("data-{}", cluster.pod(slot));
     let row = |cluster: &Cluster| cluster.object()["status"]["members"][slot].clone();
     let before = row(cluster);
     cluster.kubectl(&["delete", "pvc", &claim, "--wait=false"])?;
@@ -245,7 +246,8 @@ fn edit_template(cluster: &Cluster) -> Result<()> {
     let template = |cluster: &Cluster| -> Result<String> {
         Ok(cluster.json(&set)?["spec"]["template"]["spec"].to_string())
     };
-    let (before, pods) = (template(cluster)?, cluster.pods());
+    let before = template(cluster)?;
+    let pods = cluster.pods();
     let edit = r#"[{"op":"replace","path":"/spec/template/spec/terminationGracePeriodSeconds","value":7}]"#;
     let edit = format!("--patch={edit}");
     cluster.kubectl(&["patch", "statefulset", cluster.name(), "--type=json", &edit])?;

@@ -178,7 +178,8 @@ fn follow_quickstart(kube: &Kube) -> Result<()> {
     ensure!(steps.len() >= 6, "{QUICKSTART} has only {steps:?}");
     let sh = |script: &str| typed(kube, &config, &folder, script);
     transcript::run(&steps, &sh).context(QUICKSTART)?;
-    let (count, seconds) = (steps.len(), seconds_since(start));
+    let count = steps.len();
+    let seconds = seconds_since(start);
     println!("  {count} commands of the quickstart work as shown, in {seconds:.1} s");
     let args = ["delete", "namespace", NEWCOMER, "--wait=false"];
     kube.kubectl(&args).map(drop)

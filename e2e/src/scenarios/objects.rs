@@ -33,7 +33,8 @@ pub fn are_shown_as_kubectl_does(kube: &Kube) -> Result<()> {
         "--timeout=2m",
     ])?;
     // Leases change every few seconds, so a comparison may have to be repeated.
-    let (mut equal, mut left) = (BTreeMap::new(), Vec::new());
+    let mut equal = BTreeMap::new();
+    let mut left = Vec::new();
     let settled = wait::try_until("each is seen at the same version", SETTLED_MAX, || {
         let stored = stored(kube)?;
         let served = served(kube)?;
@@ -112,7 +113,9 @@ fn stored(kube: &Kube) -> Result<Vec<(String, Value)>> {
             )?;
             Ok(serde_json::from_str(&answer)?)
         };
-        let (mut children, mut from, mut all) = (Vec::new(), Value::from(""), Vec::new());
+        let mut children = Vec::new();
+        let mut from = Value::from("");
+        let mut all = Vec::new();
         while !from.is_null() {
             let mut page = call("search", serde_json::json!({"from": from, "limit": 100}))?;
             children.append(page["children"].as_array_mut().context("no keys")?);

@@ -12,7 +12,8 @@ use serde_json::Value;
 const NAMESPACE: &str = "pool-restore";
 
 pub fn underneath_keyspaces(kube: &Kube) -> Result<()> {
-    let (setup, pool) = (Setup::start(kube)?, create_pool(kube, NAMESPACE)?);
+    let setup = Setup::start(kube)?;
+    let pool = create_pool(kube, NAMESPACE)?;
     setup.apply_secrets(NAMESPACE, &setup.server.keys[0])?;
     let clusters = example("pool.yaml")?.replace("replicas: 3", "replicas: 1");
     let (first, _) = clusters.split_once("---\n").context("two clusters")?;
@@ -24,7 +25,8 @@ pub fn underneath_keyspaces(kube: &Kube) -> Result<()> {
         pool.apply(manifest)?;
         wait_for(&pool, name, "Ready")?;
     }
-    let (shop, plugin) = (Tenant::of(&pool, "shop")?, Plugin::new(&pool)?);
+    let shop = Tenant::of(&pool, "shop")?;
+    let plugin = Plugin::new(&pool)?;
     let archive = || plugin.says("-k pool-a backup wait --user root:r", true, "");
     shop.prints("main", "put a 1", "OK")?;
     archive()?;

@@ -16,16 +16,16 @@ pub type Broken = Arc<Mutex<Vec<String>>>;
 /// Returns a callback for the watch of a KvCluster, which compares the live objects with the spec
 /// at the moment at which `kubectl wait --for=condition=Ready` would return.
 pub fn watch_ready(kube: &Kube, namespace: &str, broken: &Broken) -> Each {
-    let (kube, namespace, broken) = (kube.clone(), namespace.to_owned(), broken.clone());
+    let kube = kube.clone();
+    let namespace = namespace.to_owned();
+    let broken = broken.clone();
     let mut checked = Value::Null;
     Box::new(move |name, objects| {
         let Some(object) = objects.get(name) else {
             return;
         };
-        let (generation, ready) = (
-            &object["metadata"]["generation"],
-            condition(object, "Ready"),
-        );
+        let generation = &object["metadata"]["generation"];
+        let ready = condition(object, "Ready");
         let is_ready = ready["status"] == "True" && ready["observedGeneration"] == *generation;
         if !is_ready || checked == *generation {
             return;
@@ -46,7 +46,8 @@ pub fn watch_ready(kube: &Kube, namespace: &str, broken: &Broken) -> Each {
 }
 
 fn differences(cluster: &Value, live: &[Value]) -> Vec<String> {
-    let (name, spec) = (text(&cluster["metadata"]["name"]), &cluster["spec"]);
+    let name = text(&cluster["metadata"]["name"]);
+    let spec = &cluster["spec"];
     let get = |kind: &str, name: &str| {
         let is_named = |item: &&Value| item["kind"] == kind && item["metadata"]["name"] == name;
         live.iter().find(is_named).unwrap_or(&Value::Null)
@@ -77,10 +78,8 @@ fn differences(cluster: &Value, live: &[Value]) -> Vec<String> {
         &false.into(),
     );
     for pod in (0..replicas).map(|ordinal| format!("{name}-{ordinal}")) {
-        let (live, claim) = (
-            get("Pod", &pod),
-            get("PersistentVolumeClaim", &format!("data-{pod}")),
-        );
+        let live = get("Pod", &pod);
+        let claim = get("PersistentVolumeClaim", &format!("data-{pod}"));
         for (what, live, wanted) in member_fields(spec, set, live, claim) {
             expect(format!("the {what} of {pod}"), live, wanted);
         }
@@ -127,7 +126,8 @@ fn member_fields<'a>(
     live: &'a Value,
     claim: &'a Value,
 ) -> [(&'static str, &'a Value, &'a Value); 7] {
-    let (labels, storage) = (&live["metadata"]["labels"], &spec["storage"]);
+    let labels = &live["metadata"]["labels"];
+    let storage = &spec["storage"];
     [
         (
             "revision",

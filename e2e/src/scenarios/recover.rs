@@ -166,7 +166,8 @@ impl OldDirectory {
     /// Swaps this copy in for the member's data directory. The member must be fenced while the
     /// others keep serving, and must recover once its own directory is restored.
     fn comes_back(&self, cluster: &Cluster) -> Result<()> {
-        let (place, pod) = (self.place(cluster)?, cluster.pod(self.slot));
+        let place = self.place(cluster)?;
+        let pod = cluster.pod(self.slot);
         let aside = place.with_file_name("data.aside");
         std::fs::rename(&place, &aside).context("cannot move the data aside")?;
         copy_dir(&self.copy, &place)?;

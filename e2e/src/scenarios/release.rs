@@ -19,7 +19,8 @@ pub fn upgrade(kube: &Kube) -> Result<()> {
     // The released operator emits Warning events even during routine steps.
     load.cluster.expect_warnings()?;
     let upgrade = |kube: &Kube| chart::upgrade(kube, &[]);
-    let (current, level) = (image::version()?, LATEST.feature_level);
+    let current = image::version()?;
+    let level = LATEST.feature_level;
     let set_version = |name: &str, version: &str| {
         update(&load, name, &json!({"version": version}), version, level)
     };

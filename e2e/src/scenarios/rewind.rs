@@ -43,7 +43,8 @@ pub fn informers_converge(kube: &Kube) -> Result<()> {
         write_secret(kube, name, "early")?;
     }
     write_replica_set(kube, 2)?;
-    let (secrets, pods) = (settled(kube, SECRETS, 3)?, settled(kube, PODS, 2)?);
+    let secrets = settled(kube, SECRETS, 3)?;
+    let pods = settled(kube, PODS, 2)?;
     let time = shell::output("date", &["--utc", "+%FT%T.%3NZ"])?;
 
     write_secret(kube, "changed", "late")?;

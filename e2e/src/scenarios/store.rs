@@ -155,12 +155,14 @@ fn kill_leader(kube: &Kube) -> Result<()> {
 
 fn replace_member(kube: &Kube) -> Result<()> {
     let stays = leader(kube)?;
-    let (through, (name, port)) = (MEMBERS[stays].1, MEMBERS[(stays + 1) % 3]);
+    let through = MEMBERS[stays].1;
+    let (name, port) = MEMBERS[(stays + 1) % 3];
     let id = || -> Result<String> {
         let rest = metric(kube, port, "etcd_server_id{server_id=\"")?;
         Ok(rest.split('"').take(1).collect())
     };
-    let (old, url) = (id()?, format!("--peer-urls=http://127.0.0.1:{}", port + 1));
+    let old = id()?;
+    let url = format!("--peer-urls=http://127.0.0.1:{}", port + 1);
     // Retry, because membership changes are rejected while peer connections are new.
     for change in [
         &["member", "remove", &old][..],
@@ -246,7 +248,8 @@ fn as_stream(kube: &Kube) -> Result<Vec<String>> {
     let mut kubectl = command.spawn()?;
     let lines = BufReader::new(kubectl.stdout.take().context("no output")?).lines();
     let events = lines.map_while(|line| serde_json::from_str::<Value>(&line.ok()?).ok());
-    let (mut names, mut has_ended) = (Vec::new(), false);
+    let mut names = Vec::new();
+    let mut has_ended = false;
     for event in events {
         has_ended = event["type"] == "BOOKMARK";
         match event["object"]["metadata"]["name"].as_str() {

@@ -19,7 +19,8 @@ pub fn client_tls(kube: &Kube) -> Result<()> {
     let mut load = UnderLoad::create(kube, "switched", &manifest, REPLICAS)?;
     let folder = kube.run().join("tmp").join("switch");
     std::fs::create_dir_all(&folder)?;
-    let (client, mut encrypted) = (Client::new()?, None);
+    let client = Client::new()?;
+    let mut encrypted = None;
     let on = |cluster: &Cluster| -> Result<()> {
         set(cluster, "OperatorManaged", "Allowed")?;
         wait_ready(cluster, |_| true)?;

@@ -112,7 +112,8 @@ fn change(
     request: &str,
     holds: impl Fn(&Value) -> bool,
 ) -> Result<()> {
-    let (start, before) = (now(), writer.figures());
+    let start = now();
+    let before = writer.figures();
     let annotation = format!("quorate.dev/rotate-certificates={request}");
     cluster.kubectl(&["annotate", "--overwrite", "kvcluster", NAME, &annotation])?;
     wait_ready(cluster, holds)?;
@@ -286,7 +287,9 @@ fn put(folder: &Path, name: &str, content: &[u8]) -> Result<PathBuf> {
 
 fn decoded(text: &str) -> Result<Vec<u8>> {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let (mut bytes, mut bits, mut count) = (Vec::new(), 0u32, 0);
+    let mut bytes = Vec::new();
+    let mut bits = 0u32;
+    let mut count = 0;
     for letter in text.bytes().filter(|letter| *letter != b'=') {
         let value = ALPHABET.iter().position(|one| *one == letter);
         let value = value.context("a Secret that is not base64")?;
@@ -379,9 +382,12 @@ impl Writer {
     ) -> Result<Writer> {
         let to = cluster.client_address()?;
         let (stop, seen): (Arc<AtomicBool>, Arc<Mutex<Seen>>) = Default::default();
-        let (stopped, shared) = (stop.clone(), seen.clone());
-        let (writing, inside) = (client.clone(), kube.clone());
-        let (mine, namespace) = (folder.to_owned(), cluster.namespace().to_owned());
+        let stopped = stop.clone();
+        let shared = seen.clone();
+        let writing = client.clone();
+        let inside = kube.clone();
+        let mine = folder.to_owned();
+        let namespace = cluster.namespace().to_owned();
         let secret = credentials(cluster);
         // Reads the current credentials from the Secret.
         let credentials = move |kube: &Kube| {
@@ -431,7 +437,8 @@ impl Writer {
     }
 
     pub(super) fn wait_for_a_write(&self) -> Result<()> {
-        let (before, start) = (self.figures().0, now());
+        let before = self.figures().0;
+        let start = now();
         // Wait for two more acknowledgments, because one write may already have been in flight.
         while self.figures().0 < before + 2 {
             if now() - start > CONVERGED_MAX {

@@ -23,7 +23,8 @@ pub fn declared(kube: &Kube) -> Result<()> {
     let folder = kube.run().join("tmp").join(NAMESPACE);
     std::fs::create_dir_all(&folder)?;
     let files = Files::of(&cluster, &folder, "shop-client-credentials", "shop")?;
-    let (client, to) = (Client::new()?, cluster.client_address()?);
+    let client = Client::new()?;
+    let to = cluster.client_address()?;
     let ask = |line: &str| client.succeed(kube, &to, &files, &Vec::from_iter(line.split(' ')));
     let is_refused = |line: &str, why: &str| {
         let answer = ask(line).unwrap_or_else(|error| error.to_string());

@@ -48,7 +48,8 @@ fn program_of(kube: &Kube, pod_uid: &str) -> Result<u32> {
 /// Kills the kubelet, the container runtime and all containers of a node, and keeps them stopped.
 pub fn power_off(kube: &Kube, node: Node) -> Result<()> {
     std::fs::write(kube.run().power_off(node), "")?;
-    let (group, folder) = (kube.run().cgroup_of(node) + "/", kube.run().node(node));
+    let group = kube.run().cgroup_of(node) + "/";
+    let folder = kube.run().node(node);
     let kubelet = format!("--config={}/kubelet/", folder.display());
     wait::try_until(
         "the node's processes are dead",
@@ -115,7 +116,8 @@ fn find(kube: &Kube, is_it: impl Fn(&str, &str) -> bool) -> Result<u32> {
 
 /// Returns the test cluster's processes whose cgroup and command line match, including containers.
 fn all(kube: &Kube, is_it: impl Fn(&str, &str) -> bool) -> Result<Vec<u32>> {
-    let (ours, folder) = (kube.run().cgroup(), kube.run().shown() + "/");
+    let ours = kube.run().cgroup();
+    let folder = kube.run().shown() + "/";
     let mut found = Vec::new();
     for entry in std::fs::read_dir("/proc").context("cannot list processes")? {
         let path = entry?.path();

@@ -100,7 +100,8 @@ impl Writer {
     pub fn resume(&mut self) -> Result<()> {
         self.stop = Arc::default();
         for client in 0..CLIENTS {
-            let (stop, shared) = (self.stop.clone(), self.shared.clone());
+            let stop = self.stop.clone();
+            let shared = self.shared.clone();
             let address = self.address;
             let work = move || {
                 write(client, address, &stop, &shared);
@@ -219,7 +220,8 @@ fn write(client: usize, address: SocketAddr, stop: &AtomicBool, shared: &Mutex<S
 
 /// Checks that the first `count` keys that a client wrote exist with the right values.
 fn find_all(address: SocketAddr, client: usize, count: u64) -> Result<()> {
-    let (mut connection, mut found) = (None, 0);
+    let mut connection = None;
+    let mut found = 0;
     let deadline = now() + READ_MAX;
     while found < count {
         let mut path = format!("/key?prefix=w{client}-&limit={PAGE}");

@@ -70,7 +70,9 @@ impl Timeline {
         let tip = ends.rfind(|it| Some(it.digest) == wanted).ok_or_else(|| {
             Error::Target(format!("timeline {} has no branch {digest:?}", self.name))
         })?;
-        let (mut branch, mut next, mut logs) = (self.clone(), tip, Vec::new());
+        let mut branch = self.clone();
+        let mut next = tip;
+        let mut logs = Vec::new();
         for log in self.logs.iter().rev() {
             if log.to.position == next {
                 logs.push(*log);

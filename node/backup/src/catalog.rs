@@ -75,7 +75,8 @@ impl Catalog {
         archive: &Archive,
         is_own: Option<&dyn Fn(TimelineName) -> bool>,
     ) -> Result<Self, Error> {
-        let (mut catalog, mut claimed) = (Self::default(), BTreeMap::new());
+        let mut catalog = Self::default();
+        let mut claimed = BTreeMap::new();
         let names = archive.timelines()?;
         // Go newest first, because a leader only ever declares older timelines ended.
         for name in names.iter().rev().copied() {
@@ -206,7 +207,8 @@ impl Timeline {
             claims: Vec::new(),
             stored_bytes: objects.iter().map(|it| it.bytes).sum(),
         };
-        let (mut bases, mut parts) = (Vec::new(), BTreeMap::<u64, Vec<&str>>::new());
+        let mut bases = Vec::new();
+        let mut parts = BTreeMap::<u64, Vec<&str>>::new();
         for Object { name, bytes, .. } in objects {
             let inside = name.strip_prefix(&folder).unwrap_or_default();
             if let Some(log) = Log::parse(&folder, name).filter(|_| *bytes > 0) {

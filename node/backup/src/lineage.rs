@@ -114,7 +114,9 @@ pub struct Claim {
 
 impl Claim {
     pub(crate) fn name(&self, folder: &str) -> String {
-        let (rank, index, unix_ms) = (self.rank, self.index, self.unix_ms);
+        let rank = self.rank;
+        let index = self.index;
+        let unix_ms = self.unix_ms;
         format!(
             "{folder}/lineage/replaces-{rank}-{index:016x}-{unix_ms:013}-{}",
             self.other
@@ -191,7 +193,8 @@ impl Catalog {
         let named = &timelines[timelines.len().saturating_sub(NAMED_MAX)..];
         let one = |timeline: &&Timeline| {
             let name = self.short_name(timeline.name);
-            let (origin, revision) = (self.describe_origin(timeline), timeline.highest_revision());
+            let origin = self.describe_origin(timeline);
+            let revision = timeline.highest_revision();
             format!("timeline {name} ({origin}, up to revision {revision})")
         };
         Vec::from_iter(named.iter().map(one)).join(" and ")
@@ -323,7 +326,8 @@ impl Catalog {
             origins.filter(|it| it.kind == Kind::Retimed && it.parent == Some(timeline.name));
         let corrected_ms = corrections.map(|it| it.unix_ms).min();
         // Start at the first base snapshot, because the logs before it may have expired.
-        let (start, ends) = (timeline.bases.first(), timeline.logs.iter().map(|it| it.to));
+        let start = timeline.bases.first();
+        let ends = timeline.logs.iter().map(|it| it.to);
         let first = start.map(|it| it.at).or(ends.clone().next());
         let mut steps = first.into_iter().chain(ends.clone()).zip(ends);
         // Trust a large clock correction only if the log times jump: the new clock may be wrong.

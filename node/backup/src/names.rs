@@ -95,7 +95,9 @@ impl fmt::Display for TimelineName {
         } else {
             "plain"
         };
-        let (cluster, epoch, random) = (self.cluster, self.epoch, self.random);
+        let cluster = self.cluster;
+        let epoch = self.epoch;
+        let random = self.random;
         write!(f, "{started}-{cluster:032x}-{epoch}-{random:08x}-{kind}")
     }
 }
@@ -133,8 +135,11 @@ pub struct Log {
 
 impl Log {
     pub(crate) fn name(&self, folder: &str) -> String {
-        let (from, to) = (self.from, self.to);
-        let (position, revision, unix_ms) = (to.position, to.revision, to.unix_ms);
+        let from = self.from;
+        let to = self.to;
+        let position = to.position;
+        let revision = to.revision;
+        let unix_ms = to.unix_ms;
         format!(
             "{folder}/log/{position}-{from}-{revision}-{unix_ms:013}-{}",
             self.bytes
@@ -182,7 +187,9 @@ pub struct Base {
 impl Base {
     pub(crate) fn name(&self, folder: &str) -> String {
         let Self { at, bytes, key, id } = self;
-        let (position, revision, unix_ms) = (at.position, at.revision, at.unix_ms);
+        let position = at.position;
+        let revision = at.revision;
+        let unix_ms = at.unix_ms;
         format!("{folder}/base/{position}-{revision}-{unix_ms:013}-{bytes}-{key:016x}-{id:016x}")
     }
 

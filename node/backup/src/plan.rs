@@ -154,7 +154,8 @@ pub(crate) fn choose<'a>(
 /// Fails unless `found` is a current timeline or an ancestor of one, and no other cluster was
 /// running at the target time. An idle cluster may run for minutes after its timeline's last log.
 fn check_is_undisputed(catalog: &Catalog, found: &Timeline, target: Target) -> Result<(), Error> {
-    let (current, own) = (catalog.current(), catalog.ancestry(found));
+    let current = catalog.current();
+    let own = catalog.ancestry(found);
     let is_among = |all: &[&Timeline], one: &Timeline| all.iter().any(|it| it.name == one.name);
     let live = Vec::from_iter(current.iter().flat_map(|it| catalog.ancestry(it)));
     let was_running = |rival: &&Timeline| {
@@ -300,7 +301,8 @@ fn covering<'a>(
     timelines: &[&'a Timeline],
     wanted: &Selector,
 ) -> Result<&'a Timeline, Error> {
-    let (target, now_ms) = (wanted.target, wanted.now_ms.unwrap_or(u64::MAX));
+    let target = wanted.target;
+    let now_ms = wanted.now_ms.unwrap_or(u64::MAX);
     let time = match target {
         Target::Time(unix_ms) => Some(unix_ms),
         _ => None,
@@ -309,7 +311,9 @@ fn covering<'a>(
         let why = format!("{target} is in the future. It is now {}", shown(now_ms));
         return Err(Error::Target(why));
     }
-    let (mut spans, mut covering, mut misdated) = (Vec::new(), Vec::new(), None);
+    let mut spans = Vec::new();
+    let mut covering = Vec::new();
+    let mut misdated = None;
     for timeline in timelines {
         let own = timeline.spans();
         let last_dated = catalog.last_dated(timeline, now_ms);

@@ -31,10 +31,8 @@ pub(crate) fn expire(
     let Some(Object { modified_ms, .. }) = markers.iter().find(|it| it.name == name) else {
         return Ok(0);
     };
-    let (bucket_ms, member_ms) = (
-        modified_ms.saturating_sub(retention_ms),
-        base.at.unix_ms.saturating_sub(retention_ms),
-    );
+    let bucket_ms = modified_ms.saturating_sub(retention_ms);
+    let member_ms = base.at.unix_ms.saturating_sub(retention_ms);
     let mut deleted = 0;
     let catalog = Catalog::read_ends(archive, None)?;
     for (name, ended_ms) in own_history(&catalog, current, base.at.unix_ms) {
@@ -67,7 +65,8 @@ pub(crate) fn expire(
 /// Returns `current` and the timelines that it continues, oldest first, each with the start time of
 /// the next one. Excludes a timeline that another cluster may still write.
 fn own_history(catalog: &Catalog, current: TimelineName, now_ms: u64) -> Vec<(TimelineName, u64)> {
-    let (mut history, mut child) = (vec![(current, u64::MAX)], catalog.get(current));
+    let mut history = vec![(current, u64::MAX)];
+    let mut child = catalog.get(current);
     while let Some((name, origin)) = child.and_then(|it| Some((it.name, it.origin?))) {
         let parent = origin.continued().and_then(|it| catalog.get(it));
         let has_ended = |parent: &Timeline| {
@@ -139,7 +138,8 @@ fn delete(
     rest: &[String],
     progress: Progress<'_>,
 ) -> Result<usize, Error> {
-    let (mut done, total) = (0, markers.len() + rest.len());
+    let mut done = 0;
+    let total = markers.len() + rest.len();
     for names in [markers, rest] {
         archive.delete(names, &mut |count| {
             done += count;

@@ -43,7 +43,8 @@ pub fn verify(
         timeline: timeline.map(str::to_owned),
         ..Selector::default()
     };
-    let (mut bases, end) = (1, plan::plan(archive, &catalog, &wanted)?);
+    let mut bases = 1;
+    let end = plan::plan(archive, &catalog, &wanted)?;
     if archive.kept.is_none() {
         let timeline = plan::choose(archive, &catalog, &wanted)?;
         let first = timeline.spans()[0];

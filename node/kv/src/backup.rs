@@ -201,14 +201,16 @@ impl Import {
     }
 
     fn row(&mut self, kind: MetaKind, name: &impl Codec, row: &impl Codec) {
-        let (key, bytes) = (&encoded(name), &encoded(row));
+        let key = &encoded(name);
+        let bytes = &encoded(row);
         self.log.append(&Record::Meta { kind, key, bytes });
     }
 }
 
 fn record(kv: &KeyValue, sub: u32, made: u64) -> Record<'_> {
     let main = kv.mod_revision.0.cast_unsigned();
-    let (key, mod_rev) = (&kv.key, revision_log::Revision { main, sub });
+    let key = &kv.key;
+    let mod_rev = revision_log::Revision { main, sub };
     if kv.version == 0 {
         return Record::Delete { key, mod_rev, made };
     }

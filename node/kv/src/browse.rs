@@ -229,7 +229,8 @@ impl<'a> Scan<'a> {
         from: &[u8],
         mut take: impl FnMut(&[u8], &Version) -> ControlFlow<()>,
     ) -> Option<Bytes> {
-        let (end, revision) = (self.end.clone(), self.revision);
+        let end = self.end.clone();
+        let revision = self.revision;
         let survey = Survey {
             from,
             end: end.as_deref(),
@@ -246,14 +247,16 @@ impl<'a> Scan<'a> {
     }
 
     fn folder(&mut self, key: Bytes) -> Child {
-        let (end, revision) = (Interval::prefix(key.clone()).end(), self.revision);
+        let end = Interval::prefix(key.clone()).end();
+        let revision = self.revision;
         let survey = Survey {
             from: &key,
             end: end.as_deref(),
             revision,
             takes_sums: true,
         };
-        let (mut all_keys, mut all_bytes) = (0, 0);
+        let mut all_keys = 0;
+        let mut all_bytes = 0;
         let rest = self.run(survey, |piece| {
             let (keys, bytes) = piece.totals(revision);
             (all_keys, all_bytes) = (all_keys + keys, all_bytes + bytes);
@@ -284,7 +287,8 @@ impl<'a> Scan<'a> {
                 break;
             }
             loop {
-                let (mut chunk, mut paused) = (0, None);
+                let mut chunk = 0;
+                let mut paused = None;
                 let part = Survey {
                     from: &from,
                     end,

@@ -144,7 +144,9 @@ impl<'a> Change<'a> {
         origin: Option<(i64, i64)>,
     ) -> Option<Version> {
         let (main, sub) = self.next_revision();
-        let (log, digest, made) = (&mut *self.log, &mut *self.digest, self.made.to_bits());
+        let log = &mut *self.log;
+        let digest = &mut *self.digest;
+        let made = self.made.to_bits();
         let state = self.lock.get_or_insert_with(|| self.shared.state.write());
         let State {
             index,
@@ -239,7 +241,8 @@ impl<'a> Change<'a> {
     /// Deletes the live keys in a range with a single record. `keys` is their number.
     fn end_all(&mut self, interval: &Interval, keys: u64) {
         let (main, sub) = self.next_revision();
-        let (made, mod_rev) = (self.made.to_bits(), revision(main, sub));
+        let made = self.made.to_bits();
+        let mod_rev = revision(main, sub);
         let end = interval.end();
         let record = match interval {
             Interval::Key(key) => Record::Delete { key, mod_rev, made },

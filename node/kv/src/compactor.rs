@@ -131,7 +131,8 @@ impl Compactor {
         };
         let mut relocate = |moved: &Moved<'_>| {
             let Revision { main, sub } = moved.mod_rev;
-            let (mut state, main) = (shared.state.write(), main.cast_signed());
+            let mut state = shared.state.write();
+            let main = main.cast_signed();
             state.journal.relocate(main, sub, moved.to);
             state.index.relocate(moved.key, main, sub, moved.to)
         };

@@ -178,7 +178,8 @@ impl Cursor {
         mut first: u32,
         mut visit: impl FnMut(u32, Write) -> ControlFlow<()>,
     ) -> Result<(), Error> {
-        let (pin, main) = (self.shared.log.pin(), self.revision);
+        let pin = self.shared.log.pin();
+        let main = self.revision;
         loop {
             let state = self.shared.state.read();
             let chunk = state.journal.since(main, first);
@@ -216,7 +217,8 @@ impl Cursor {
         wanted: &Interval,
         mut visit: impl FnMut(Event) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
-        let (mut events, place) = (Vec::new(), (self.revision, deletion.sub));
+        let mut events = Vec::new();
+        let place = (self.revision, deletion.sub);
         let mut next = Some(deletion.interval.start().max(wanted.start()).to_vec());
         while let Some(from) = next.take() {
             let mut left = CHUNK_ENTRIES;

@@ -110,7 +110,8 @@ impl Export {
         for (_, row) in corrections {
             visit(Exported::Record(row.record()))?;
         }
-        let (unix_ms, author) = (self.made_ms, 0);
+        let unix_ms = self.made_ms;
+        let author = 0;
         let made = Made { unix_ms, author }.to_bits();
         u64::try_from(self.compacted).map_or(Ok(()), |revision| {
             visit(Exported::Record(Record::Compaction { revision, made }))
@@ -162,7 +163,8 @@ impl Export {
         else {
             return Ok(());
         };
-        let (interval, sub) = (Interval::of_record(start, end), mod_rev.sub);
+        let interval = Interval::of_record(start, end);
+        let sub = mod_rev.sub;
         let deletion = RangeDeletion {
             interval,
             keys,
@@ -201,7 +203,8 @@ impl Export {
         let mut ceiling = (self.compacted, 0);
         let mut next = Some(Vec::new());
         while let Some(from) = next.take() {
-            let (state, mut left) = (self.shared.state.read(), 0..CHUNK_ENTRIES);
+            let state = self.shared.state.read();
+            let mut left = 0..CHUNK_ENTRIES;
             state.index.visit(&from, Want::All, |entry| {
                 if left.next().is_none() {
                     next = Some(entry.key().to_vec());

@@ -76,7 +76,8 @@ impl IntervalSet {
             if to.as_ref().is_some_and(|to| *to < start) {
                 break;
             }
-            let (from, to) = (from.clone(), to.clone());
+            let from = from.clone();
+            let to = to.clone();
             self.merged.remove(&from);
             start = start.min(from);
             // An unbounded end (`None`) is later than any other end.

@@ -106,7 +106,8 @@ mod tests {
         for at in 0..3 * BLOCK_ENTRIES as u32 {
             journal.push(Owner::None, i64::from(at / 3), at % 3, Location::SHARED);
         }
-        let (split, moved) = (2 * BLOCK_ENTRIES as i64 / 3, Location::new(7, 0, 8));
+        let split = 2 * BLOCK_ENTRIES as i64 / 3;
+        let moved = Location::new(7, 0, 8);
         journal.forget_before(split);
         journal.relocate(split, 2, moved);
         journal.relocate(0, 0, moved);

@@ -115,7 +115,8 @@ pub(super) struct Leases {
 
 impl Leases {
     pub(super) fn memory_bytes(&self) -> u64 {
-        let (leases, keys) = (self.leases.len() as u64, self.by_key.len() as u64);
+        let leases = self.leases.len() as u64;
+        let keys = self.by_key.len() as u64;
         leases * LEASE_BYTES + keys * ATTACHED_BYTES + self.key_bytes
     }
 

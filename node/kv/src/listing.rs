@@ -36,7 +36,8 @@ impl Pairs {
         pin: &Arc<ResponsePin>,
         read: Read,
     ) -> Result<(RangeResult, Option<Self>), Error> {
-        let (Read { request, view, .. }, plan) = (&read, Plan::of(&read.request));
+        let Read { request, view, .. } = &read;
+        let plan = Plan::of(&read.request);
         if request.count_only {
             return Ok((range::run(shared, log, &read)?, None));
         }
@@ -46,7 +47,8 @@ impl Pairs {
             keys.shrink_to_fit();
             (selected.count, selected.matched, Some(Arc::new(keys)))
         } else {
-            let (count, mut matched) = (range::count(shared, &read), 0);
+            let count = range::count(shared, &read);
+            let mut matched = 0;
             let mut last = None;
             Walk::new(&request.interval, *view, plan.direction).run(shared, |key, version| {
                 matched += usize::from(range::passes(request, version, &read.origins));
@@ -97,8 +99,10 @@ impl Pairs {
     }
 
     fn find(&mut self, shared: &Shared, bytes_max: u64) -> Vec<Found> {
-        let (Read { request, view, .. }, left) = (&self.read, self.left);
-        let (mut found, mut bytes) = (Vec::new(), 0);
+        let Read { request, view, .. } = &self.read;
+        let left = self.left;
+        let mut found = Vec::new();
+        let mut bytes = 0;
         let mut add = |key: Bytes, version| {
             bytes += pair_bytes(request, &key, &version);
             found.push(Found::new(key, version));
@@ -183,7 +187,8 @@ impl Events {
         let pin = Arc::clone(&self.pin);
         pin.read(|shared, _| {
             let cursor = Cursor::pinned(shared, self.revision, pin.revision);
-            let (mut events, mut bytes) = (Vec::new(), 0);
+            let mut events = Vec::new();
+            let mut bytes = 0;
             let mut add = |event: Event| {
                 if wants(&event) {
                     bytes += event.bytes()

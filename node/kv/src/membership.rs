@@ -252,7 +252,9 @@ impl Members {
         let has_level = input.first() == Some(&FORMAT_WITH_LEVEL);
         let format = if has_level { FORMAT_WITH_LEVEL } else { FORMAT };
         from.format("membership format", format)?;
-        let (cluster, backup_record, members) = (from.read()?, from.read()?, from.read()?);
+        let cluster = from.read()?;
+        let backup_record = from.read()?;
+        let members = from.read()?;
         let (removed, feature_level) = if has_level {
             from.read_all()?
         } else {

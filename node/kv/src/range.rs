@@ -122,7 +122,8 @@ pub(super) fn run(
     pin: &Pin,
     read: &Read,
 ) -> Result<RangeResult, revision_log::Error> {
-    let (request, mut result) = (&read.request, RangeResult::default());
+    let request = &read.request;
+    let mut result = RangeResult::default();
     if request.count_only {
         result.count = signed(count(shared, read));
         return Ok(result);
@@ -233,10 +234,12 @@ pub(super) fn select(
     read: &Read,
     plan: &Plan,
 ) -> Result<Selected, revision_log::Error> {
-    let (request, view) = (&read.request, read.view);
+    let request = &read.request;
+    let view = read.view;
     let mut walk = Walk::new(&request.interval, view, plan.direction);
     let mut found = Vec::new();
-    let (mut matched, mut seen) = (0, 0);
+    let mut matched = 0;
+    let mut seen = 0;
     let count = read
         .count
         .or_else(|| known_count(&shared.counts, view, &request.interval));

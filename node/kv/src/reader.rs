@@ -100,10 +100,8 @@ impl Reader {
     /// Returns the revision log's sizes, which are reported as `db_size` and `db_size_in_use`.
     pub fn sizes(&self) -> Sizes {
         // Exclude bytes that only the next compaction frees, so they cannot keep the store full.
-        let (sizes, spared_bytes) = (
-            self.shared.log.sizes(),
-            self.shared.state.read().spared_bytes,
-        );
+        let sizes = self.shared.log.sizes();
+        let spared_bytes = self.shared.state.read().spared_bytes;
         Sizes {
             in_use: sizes.in_use.saturating_sub(spared_bytes),
             ..sizes
@@ -227,12 +225,11 @@ impl Reader {
             )?);
         }
         let _pin = self.shared.pin(&state, revision);
-        let (view, count) = (
-            View::At(revision),
-            state.count_at(revision, &request.interval),
-        );
+        let view = View::At(revision);
+        let count = state.count_at(revision, &request.interval);
         drop(state);
-        let (request, revision) = (request.clone(), Revision(current));
+        let request = request.clone();
+        let revision = Revision(current);
         let result = range::run(
             &self.shared,
             &log_pin,
@@ -273,7 +270,8 @@ impl Reader {
         self.confine(0, || {
             let state = self.shared.state.read();
             // Pin the compacted revision, because a range may read any revision from there on.
-            let (current, held) = (state.revision, self.shared.pin(&state, state.compacted));
+            let current = state.revision;
+            let held = self.shared.pin(&state, state.compacted);
             drop(state);
             let now = View::At(current);
             let path = txn::choose(&self.shared, txn, now, &self.origins())?;

@@ -162,7 +162,8 @@ impl Rebuild {
                 self.leases.attach(key, LeaseId(lease));
                 let Revision { main, sub } = mod_rev;
                 let author = self.made(main.cast_signed(), made);
-                let (main, create) = (main.cast_signed(), create.cast_signed());
+                let main = main.cast_signed();
+                let create = create.cast_signed();
                 let label = Label::new(version.cast_signed(), author);
                 self.add(
                     key,
@@ -280,7 +281,8 @@ impl Rebuild {
     }
 
     fn insert_batch(&mut self) {
-        let (compacted, mut dead) = (self.known_compaction(), Vec::new());
+        let compacted = self.known_compaction();
+        let mut dead = Vec::new();
         self.batch.drain(|key, version| {
             let before = self.index.upsert(key, |_| version);
             if version.main <= compacted && (before.is_some() || version.is_deletion()) {
@@ -309,7 +311,8 @@ impl Rebuild {
         }
         // Earlier deletions are already pruned, so only this deletion's keys are prunable.
         loop {
-            let (mut keys, mut dead) = (Vec::new(), Vec::new());
+            let mut keys = Vec::new();
+            let mut dead = Vec::new();
             self.index.visit(interval.start(), Want::Stale, |entry| {
                 if keys.len() == CHUNK_ENTRIES || !interval.contains(entry.key()) {
                     return ControlFlow::Break(());

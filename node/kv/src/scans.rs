@@ -142,7 +142,8 @@ impl Scans<'_> {
         if request.count_only || request.keys_only {
             return Ok(());
         }
-        let (mut left, bytes_max) = (listed_max(request), self.bytes_max);
+        let mut left = listed_max(request);
+        let bytes_max = self.bytes_max;
         let bytes = &mut self.bytes;
         let walk = Walk::new(&request.interval, view, Direction::Forward);
         walk.run(self.shared, |_, version| {

@@ -219,7 +219,8 @@ impl ResponsePin {
         read: impl FnOnce(&Arc<Shared>, &Pin) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let shared = self.shared()?;
-        let (log, state) = (shared.log.pin(), shared.state.read());
+        let log = shared.log.pin();
+        let state = shared.state.read();
         if self.revision < state.responses_from {
             return Err(Error::Expired);
         }

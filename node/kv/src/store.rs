@@ -379,7 +379,8 @@ impl Store {
 
     /// Writes a metadata record, such as a lease or a user. `None` deletes the record.
     fn save_row(&mut self, kind: MetaKind, name: &impl Codec, row: Option<&impl Codec>) {
-        let (key, bytes) = (encoded(name), row.map(encoded).unwrap_or_default());
+        let key = encoded(name);
+        let bytes = row.map(encoded).unwrap_or_default();
         self.record(&Record::Meta {
             kind,
             key: &key,
@@ -459,7 +460,8 @@ impl Store {
 
     /// Applies a command that changes [`Members`].
     fn change_members(&mut self, op: &Op) -> Result<Response, Stop> {
-        let (mut members, mut response) = (self.members(), Response::Done);
+        let mut members = self.members();
+        let mut response = Response::Done;
         match op {
             Op::Member(op) => {
                 members.apply(op)?;

@@ -79,10 +79,8 @@ proptest! {
 }
 
 fn put(key: &str, value_bytes: usize) -> TxnOp {
-    let (key, value) = (
-        Bytes::from(key.to_owned()),
-        Bytes::from(vec![0; value_bytes]),
-    );
+    let key = Bytes::from(key.to_owned());
+    let value = Bytes::from(vec![0; value_bytes]);
     TxnOp::Put(Put {
         key,
         value,

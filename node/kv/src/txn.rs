@@ -223,7 +223,8 @@ pub(super) struct Check<'a> {
 impl<'a> Check<'a> {
     pub(super) fn new(shared: &'a Shared, keyspace: Option<&'a Keyspace>) -> Self {
         let state = shared.state.read();
-        let (current, compacted) = (state.revision, state.compacted);
+        let current = state.revision;
+        let compacted = state.compacted;
         let compacted = keyspace.map_or(compacted, |it| it.compacted.0.max(compacted));
         Self {
             shared,
@@ -361,7 +362,8 @@ impl Run<'_> {
     }
 
     fn range(&mut self, request: &RangeRequest) -> TxnOpResult {
-        let (revision, view) = (self.change.revision(), self.change.view());
+        let revision = self.change.revision();
+        let view = self.change.view();
         let (outline, read) =
             outline_range(request, view, revision, self.origins.clone(), |keys| {
                 Some(self.change.count(keys))

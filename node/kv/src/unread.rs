@@ -71,7 +71,8 @@ impl Unread {
 
     /// Estimates the cost of the reads. It stops counting soon after that exceeds `enough`.
     pub fn weigh(&self, enough: Weight) -> Result<Weight, Error> {
-        let (shared, mut weight) = (self.pin.shared()?, Weight::default());
+        let shared = self.pin.shared()?;
+        let mut weight = Weight::default();
         for Read {
             request,
             view,
@@ -92,7 +93,8 @@ impl Unread {
     /// Returns the response with a [`PLACEHOLDER`] for each non-empty list of key-value pairs, and
     /// a reader for each of those lists in the same order.
     pub fn outline(self) -> Result<(TxnOpResult, Vec<Pairs>), Error> {
-        let (pin, mut lists) = (Arc::clone(&self.pin), Vec::new());
+        let pin = Arc::clone(&self.pin);
+        let mut lists = Vec::new();
         let outline = self.complete(|shared, log, read| {
             let (mut result, pairs) = Pairs::begin(shared, log, &pin, read)?;
             result.kvs.extend(pairs.as_ref().map(|_| PLACEHOLDER));
@@ -106,7 +108,8 @@ impl Unread {
         self,
         mut run: impl FnMut(&Shared, &Pin, Read) -> Result<RangeResult, Error>,
     ) -> Result<TxnOpResult, Error> {
-        let (mut outline, mut reads) = (self.outline, self.reads.into_iter());
+        let mut outline = self.outline;
+        let mut reads = self.reads.into_iter();
         self.pin.read(|shared, log| {
             let mut next = || run(shared, log, reads.next().expect("each list has a read"));
             fill(&mut outline, &mut next)

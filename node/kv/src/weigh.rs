@@ -98,7 +98,8 @@ pub(super) fn weigh_range(
         }
         return;
     }
-    let (plan, by_key) = (Plan::of(request), request.sort_target == SortTarget::Key);
+    let plan = Plan::of(request);
+    let by_key = request.sort_target == SortTarget::Key;
     // A sorted read holds at most twice its limit plus `SELECTION_SLACK` keys.
     let selection = plan
         .limit
@@ -106,7 +107,10 @@ pub(super) fn weigh_range(
     let held = |all: u64, largest: u64| {
         selection.map_or(all, |keys| all.min(largest.saturating_mul(keys as u64)))
     };
-    let (mut found, mut all, mut largest, mut key_bytes) = (0, 0, 0, 0);
+    let mut found = 0;
+    let mut all = 0;
+    let mut largest = 0;
+    let mut key_bytes = 0;
     let before = weight.bytes;
     let mut walk = Walk::new(&request.interval, view, plan.direction);
     while !walk.is_done() && weight.is_within(enough) {

@@ -18,7 +18,8 @@ use std::sync::Arc;
 const REQUEST_BYTES_MAX: usize = 16 << 20;
 
 fn encode(op: Op) -> Arc<[u8]> {
-    let (member, counter) = (1, 1);
+    let member = 1;
+    let counter = 1;
     Command::new(RequestId { member, counter }, op).encode()
 }
 
@@ -159,7 +160,8 @@ fn oversized_role_can_shrink_but_not_grow_at_feature_level_2() {
     raise_level(&mut store);
     let grown = apply(&mut store, &encode(permit("a", true)));
     assert_eq!(grown, Err(Error::Auth(AuthError::TooLarge)));
-    let (role, interval) = (role(), Interval::Key(key(1)));
+    let role = role();
+    let interval = Interval::Key(key(1));
     apply(
         &mut store,
         &encode(Op::Auth(AuthOp::Forbid { role, interval })),
@@ -173,7 +175,8 @@ fn revoking_a_permission_removes_its_duplicates_at_feature_level_2() {
         let directory = tempfile::tempdir().unwrap();
         let disk = Arc::new(quorate_base::env::real::RealDisk::new(directory.path()));
         let mut import = Import::begin(disk, "log", Default::default()).unwrap();
-        let (role, interval) = ("r".to_owned(), Interval::Key("a".into()));
+        let role = "r".to_owned();
+        let interval = Interval::Key("a".into());
         let permission = Permission {
             interval: interval.clone(),
             reads: true,

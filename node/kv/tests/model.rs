@@ -209,7 +209,8 @@ impl Model {
             kvs.truncate(limit + 1);
         }
         kvs.retain(|kv| {
-            let (modified, created) = (kv.mod_revision.0, kv.create_revision.0);
+            let modified = kv.mod_revision.0;
+            let created = kv.create_revision.0;
             (bounds[0] == 0 || modified >= bounds[0])
                 && (bounds[1] == 0 || modified <= bounds[1])
                 && (bounds[2] == 0 || created >= bounds[2])

@@ -248,8 +248,10 @@ impl Subject {
 
     fn export(&mut self) {
         let reader = self.store().reader();
-        let (export, hash) = (reader.export(), reader.hash_kv(Revision(0)));
-        let (interval, prev_kv) = (Interval::prefix(Bytes::new()), false);
+        let export = reader.export();
+        let hash = reader.hash_kv(Revision(0));
+        let interval = Interval::prefix(Bytes::new());
+        let prev_kv = false;
         let revision = self
             .apply(&Op::DeleteRange(DeleteRange { interval, prev_kv }))
             .revision;
@@ -340,12 +342,10 @@ fn read_both_ways(unread: Unread) -> TxnOpResult {
 
 /// Reads a revision's events both whole and in small pieces, and checks that the results match.
 fn compare_events(reader: &Reader, revision: i64) {
-    let (mut cursor, all) = (
-        reader
-            .cursor(Revision(revision))
-            .expect("the pinned state is readable"),
-        Interval::From(Bytes::new()),
-    );
+    let mut cursor = reader
+        .cursor(Revision(revision))
+        .expect("the pinned state is readable");
+    let all = Interval::From(Bytes::new());
     cursor.advance(Revision(revision));
     let mut whole = Vec::new();
     let visit = |write| match write {

@@ -124,10 +124,13 @@ fn long_range_sees_one_revision_during_writes_and_compaction() {
     writer.write_all(0);
     let stop = AtomicBool::new(false);
     let lists = AtomicU64::new(0);
-    let (reader, mut compactor) = (writer.store.reader(), writer.store.compactor());
+    let reader = writer.store.reader();
+    let mut compactor = writer.store.compactor();
     std::thread::scope(|scope| {
         for start in 0..2 {
-            let (reader, stop, lists) = (reader.clone(), &stop, &lists);
+            let reader = reader.clone();
+            let stop = &stop;
+            let lists = &lists;
             scope.spawn(move || {
                 let mut turn = start;
                 while !stop.load(Ordering::Relaxed) {
@@ -287,13 +290,15 @@ fn txn_that_scans_too_many_keys_is_rejected() {
 fn unfinished_range_response_delays_physical_compaction_until_expiry() {
     let mut writer = Writer::new();
     writer.write_all(0);
-    let (reader, mut compactor) = (writer.store.reader(), writer.store.compactor());
+    let reader = writer.store.reader();
+    let mut compactor = writer.store.compactor();
     let (_, mut lists) = reader
         .begin_range(&everything())
         .unwrap()
         .outline()
         .unwrap();
-    let (revision, physical) = (writer.write_all(1), false);
+    let revision = writer.write_all(1);
+    let physical = false;
     writer.apply(Op::Compact(Compact { revision, physical }));
     for is_expired in [false, true] {
         compactor.expire_responses();
@@ -311,7 +316,8 @@ fn unfinished_range_response_delays_physical_compaction_until_expiry() {
 
 #[test]
 fn digests_match_only_after_the_same_commands() {
-    let (mut one, mut two) = (Writer::new(), Writer::new());
+    let mut one = Writer::new();
+    let mut two = Writer::new();
     // The state must not depend on which member builds the responses.
     two.store.answer_only(99);
     for round in 0..3 {

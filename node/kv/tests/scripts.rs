@@ -415,7 +415,9 @@ fn block(tokens: &[String], at: &mut usize) -> Outcome<Vec<Vec<String>>> {
         return Err(format!("expected {{ at token {at}").into());
     }
     *at += 1;
-    let (mut items, mut item, mut depth) = (Vec::new(), Vec::new(), 0);
+    let mut items = Vec::new();
+    let mut item = Vec::new();
+    let mut depth = 0;
     loop {
         let token = tokens.get(*at).ok_or("a } is missing")?;
         *at += 1;
@@ -653,7 +655,8 @@ fn show_members(members: &[Member]) -> String {
     for member in members {
         let role = if member.learner { "learner" } else { "voter" };
         let name = show(member.name.as_bytes());
-        let (peer, client) = (&member.peer_urls, &member.client_urls);
+        let peer = &member.peer_urls;
+        let client = &member.client_urls;
         let _ = writeln!(
             text,
             "{:x} {role} name {name} peer {peer:?} client {client:?}",

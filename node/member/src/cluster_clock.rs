@@ -137,7 +137,8 @@ mod tests {
 
     #[test]
     fn backward_clock_jump_is_ignored_until_it_lasts_a_minute() {
-        let (mut clock, wrong) = (ClusterClock::default(), NOON - HOUR);
+        let mut clock = ClusterClock::default();
+        let wrong = NOON - HOUR;
         let mut read = |wall, now_ms| clock.read(wall + now_ms, now_ms).unix_ms - now_ms;
         assert_eq!(read(NOON, 0), NOON);
         assert_eq!([read(wrong, 1000), read(wrong, 60_999)], [NOON; 2]);
@@ -161,7 +162,8 @@ mod tests {
                 reading.is_settled,
             )
         };
-        let (later, skew_ms) = (NOON + HOUR, HOUR.cast_signed());
+        let later = NOON + HOUR;
+        let skew_ms = HOUR.cast_signed();
         assert_eq!(read(NOON, 0), (NOON, 0, false));
         assert_eq!(read(later, 70_000), (later, skew_ms, false));
         assert_eq!(read(NOON, 73_000), (NOON, 0, true));

@@ -120,7 +120,8 @@ impl Handle {
     /// also acts as a [`Handle::read_barrier`]. Returns `None` if the leader does not know, or if
     /// the renewal must go through the log.
     pub async fn ask_lease(&self, id: kv::LeaseId, renews: bool) -> Option<u64> {
-        let ((reply, answer), question) = (Reply::channel(), LeaseQuestion { id: id.0, renews });
+        let (reply, answer) = Reply::channel();
+        let question = LeaseQuestion { id: id.0, renews };
         self.request(Input::Lease { question, reply }, Urgency::Later)
             .ok()?;
         answer.await.ok()?
@@ -384,7 +385,8 @@ impl Handle {
     }
 
     fn request(&self, input: Input, urgency: Urgency) -> Result<(), RequestError> {
-        let (turns, event) = (&self.shared.turns, Event::Input(input));
+        let turns = &self.shared.turns;
+        let event = Event::Input(input);
         let taken = turns.request(event, INBOX_REQUESTS_MAX, urgency);
         taken.map_err(|refused| match refused {
             Refused::Full => {

@@ -345,7 +345,8 @@ impl Metrics {
     /// Like [`Metrics::render`], but omits the families with these names.
     pub fn render_without(&self, names: &[&str]) -> String {
         self.process.refresh();
-        let (mut text, mut families) = (String::new(), self.registry.gather());
+        let mut text = String::new();
+        let mut families = self.registry.gather();
         families.retain(|family| !names.contains(&family.name()));
         TextEncoder::new()
             .encode_utf8(&families, &mut text)

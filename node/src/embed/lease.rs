@@ -19,7 +19,8 @@ pub struct Lease {
 
 impl Lease {
     pub(super) async fn grant(client: Client, ttl: Duration) -> Result<Self, Status> {
-        let (asked, seconds) = (Instant::now(), ttl.as_secs_f64().ceil() as i64);
+        let asked = Instant::now();
+        let seconds = ttl.as_secs_f64().ceil() as i64;
         let (_, id, ttl) = client
             .call(Terms::default())
             .grant(LeaseId(0), seconds)

@@ -39,7 +39,8 @@ pub(super) fn build(raw: &Raw, dials_tls: bool) -> Result<NodeConfig, UsageError
         static_start(raw, &name, &advertise_peer_urls)?
     };
     let tls = tls::settings(raw)?;
-    let (flag, has_tls) = ("initial-advertise-peer-urls", tls.peer.is_some());
+    let flag = "initial-advertise-peer-urls";
+    let has_tls = tls.peer.is_some();
     let listened = raw.text("listen-peer-urls");
     let has_plaintext = !urls::list("listen-peer-urls", listened)?
         .iter()
@@ -91,7 +92,8 @@ pub(super) fn data_dir(raw: &Raw) -> PathBuf {
 }
 
 fn discovery(raw: &Raw) -> Result<Option<Discovery>, UsageError> {
-    let (domain, name) = (raw.text("discovery-srv"), raw.text("discovery-srv-name"));
+    let domain = raw.text("discovery-srv");
+    let name = raw.text("discovery-srv-name");
     let why = match domain {
         "" if name.is_empty() => return Ok(None),
         "" => "--discovery-srv-name needs --discovery-srv",
@@ -101,7 +103,8 @@ fn discovery(raw: &Raw) -> Result<Option<Discovery>, UsageError> {
         _ if !is_host(domain) => "--discovery-srv must be a domain name, such as example.org",
         _ => {
             refuse_if_managed(raw, "discovery-srv")?;
-            let (domain, name) = (domain.to_owned(), name.to_owned());
+            let domain = domain.to_owned();
+            let name = name.to_owned();
             return Ok(Some(Discovery { domain, name }));
         }
     };
@@ -297,7 +300,8 @@ pub(super) fn with_limits(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfi
 fn with_feature_level(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageError> {
     config.rollback_window_ms = raw.duration_ms("rollback-window")?;
     if raw.is_set("max-feature-level") {
-        let (level, latest) = (raw.number("max-feature-level")?, FeatureLevel::LATEST.0);
+        let level = raw.number("max-feature-level")?;
+        let latest = FeatureLevel::LATEST.0;
         let supported = u32::try_from(level)
             .ok()
             .filter(|it| (1..=latest).contains(it));

@@ -25,7 +25,8 @@ pub(super) fn set_where_possible(
     let is_short_form = given("id").is_some()
         && given("port").is_some_and(|port| port.parse::<u16>().is_ok())
         && short::contradicting_flag(raw).is_none();
-    let (is_etcd, has_admin) = (called_as == CalledAs::Etcd, raw.is_set("listen-admin"));
+    let is_etcd = called_as == CalledAs::Etcd;
+    let has_admin = raw.is_set("listen-admin");
     let mut ignored = Vec::new();
     for (flag, (name, value)) in common {
         let value = value.as_str();

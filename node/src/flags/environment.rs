@@ -16,7 +16,8 @@ pub(super) fn read(
     env: &BTreeMap<String, String>,
     raw: &mut Raw,
 ) -> Result<(), UsageError> {
-    let (mut ignored, mut common) = (Vec::new(), BTreeMap::new());
+    let mut ignored = Vec::new();
+    let mut common = BTreeMap::new();
     let mut variables = Vec::from_iter(env);
     variables.sort_by_key(|(variable, _)| variable.starts_with("ETCD_EXPERIMENTAL_"));
     for (variable, value) in variables {

@@ -30,7 +30,9 @@ pub(super) fn read(called_as: CalledAs, path: &str) -> Result<Raw, UsageError> {
 }
 
 fn parse(called_as: CalledAs, text: &str) -> Result<Raw, String> {
-    let (mut raw, mut ignored, mut common) = (Raw::default(), Vec::new(), BTreeMap::new());
+    let mut raw = Raw::default();
+    let mut ignored = Vec::new();
+    let mut common = BTreeMap::new();
     for (key, name, value) in flatten(document(text, &mut raw.warnings)?) {
         // YAML does not treat a no-break space as indentation, so the key would go unrecognized.
         if key.contains(|c: char| c.is_whitespace() && !c.is_ascii()) {

@@ -37,7 +37,8 @@ pub(super) fn resolve(raw: &mut Raw) -> Result<(), UsageError> {
     for pair in pairs {
         let refuse = |why| Err(UsageError::invalid(format!("--feature-gates {pair} {why}")));
         let (name, value) = pair.split_once('=').unwrap_or_default();
-        let (name, value) = (name.trim(), value.trim());
+        let name = name.trim();
+        let value = value.trim();
         if parse_bool(value).is_none() {
             return refuse("must have the form Name=true or Name=false");
         }

@@ -210,7 +210,8 @@ pub fn parse_options(
         }
         build::build(&raw, peer_dial_tls.is_some())?
     };
-    let (flag, format) = ("listen-peer-urls", raw.text("snapshot-format"));
+    let flag = "listen-peer-urls";
+    let format = raw.text("snapshot-format");
     let options = NodeOptions {
         listen_peer_plaintext: match config.tls.peer {
             Some(_) => urls::listen_addresses_with(flag, raw.text(flag), false)?,

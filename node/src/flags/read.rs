@@ -76,7 +76,8 @@ impl Raw {
 
     /// Parses an integer flag. A flag whose name ends in `-bytes` also accepts a size.
     pub(super) fn number(&self, name: &str) -> Result<i64, UsageError> {
-        let (text, is_size) = (self.text(name), name.ends_with("-bytes"));
+        let text = self.text(name);
+        let is_size = name.ends_with("-bytes");
         let size = || units::bytes(text).filter(|_| is_size)?.try_into().ok();
         parse_integer(text)
             .or_else(size)

@@ -386,7 +386,9 @@ fn admin(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
 
 /// Returns the certificate, key and CA of a port, or `None` if none of them is set.
 fn files(raw: &Raw, names: &Names, common: &Common) -> Result<Option<PortTls>, UsageError> {
-    let (cert, key, ca) = (names.cert, names.key, names.ca);
+    let cert = names.cert;
+    let key = names.key;
+    let ca = names.ca;
     let is_auto = names.auto.map(|flag| raw.bool(flag)).transpose()? == Some(true);
     let own = match (file(raw, cert), file(raw, key)) {
         (Some(cert), Some(key)) => Own::Files { cert, key },
@@ -432,7 +434,8 @@ fn schemes_agree(
     names: &Names,
     has_certificate: bool,
 ) -> Result<(), UsageError> {
-    let (cert, key) = (names.cert, names.key);
+    let cert = names.cert;
+    let key = names.key;
     let all = urls::list(flag, raw.text(flag))?;
     let may_mix = flag != "listen-client-http-urls" && all.iter().any(|url| urls::is_secure(url));
     for url in all {

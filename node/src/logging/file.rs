@@ -34,7 +34,8 @@ impl LogFile {
     }
 
     fn rotate(&mut self, rotation: Rotation) -> io::Result<()> {
-        let (path, now_ms) = (self.path.clone(), SystemClock::new().unix_ms());
+        let path = self.path.clone();
+        let now_ms = SystemClock::new().unix_ms();
         let is_free =
             |aside: &PathBuf| !aside.exists() && !aside.with_added_extension("gz").exists();
         let names = (now_ms..).map(|ms| path.with_added_extension(stamp(ms)));

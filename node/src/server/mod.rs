@@ -179,22 +179,27 @@ impl Worker {
         let service = Arc::clone(&self.context.service);
         tokio::spawn(async move { service.run_turns().await });
         if let Some(acceptor) = self.acceptor.take() {
-            let (context, stop) = (Arc::clone(&self.context), self.shutdown.clone());
+            let context = Arc::clone(&self.context);
+            let stop = self.shutdown.clone();
             tasks.spawn(async move { context.settings.watch(&stop).await });
-            let (context, stop) = (Arc::clone(&self.context), self.shutdown.clone());
+            let context = Arc::clone(&self.context);
+            let stop = self.shutdown.clone();
             tasks.spawn(async move {
                 stop.run_until_cancelled(grpc::spans::export(context.spans.as_ref()))
                     .await
             });
-            let (service, stop) = (Arc::clone(&self.context.service), self.shutdown.clone());
+            let service = Arc::clone(&self.context.service);
+            let stop = self.shutdown.clone();
             tasks.spawn(async move { stop.run_until_cancelled(service.record_samples()).await });
             tokio::spawn(shed(
                 Arc::clone(&self.context),
                 Arc::clone(&acceptor.permits),
             ));
             for listener in acceptor.listeners.clients {
-                let (context, permits) = (Arc::clone(&self.context), Arc::clone(&acceptor.permits));
-                let (workers, stop) = (acceptor.workers.clone(), self.shutdown.clone());
+                let context = Arc::clone(&self.context);
+                let permits = Arc::clone(&acceptor.permits);
+                let workers = acceptor.workers.clone();
+                let stop = self.shutdown.clone();
                 tasks.spawn(accept(context, listener, permits, workers, stop));
             }
             for ((listener, _), has_tls) in acceptor.listeners.monitors {

@@ -97,7 +97,8 @@ fn expand(
     lists: &mut dyn Iterator<Item = List>,
 ) -> Result<(Vec<Part>, usize), Status> {
     const VALID: &str = "the outline is a message that this server has encoded";
-    let (mut parts, mut len) = (Vec::new(), 0);
+    let mut parts = Vec::new();
+    let mut len = 0;
     while !message.is_empty() {
         let mut field = message.clone();
         let (number, wire_type) = encoding::decode_key(&mut message).expect(VALID);
@@ -215,7 +216,8 @@ fn send(client: &Client, parts: Vec<Part>, held: impl Send + 'static) -> Pieces 
 
 fn read(client: Arc<Client>, list: Box<List>, encoder: Encoder) -> Pieces {
     let pieces = stream::try_unfold((list, true), move |(mut list, is_first)| {
-        let (client, encoder) = (Arc::clone(&client), Arc::clone(&encoder));
+        let client = Arc::clone(&client);
+        let encoder = Arc::clone(&encoder);
         async move {
             let next = move || {
                 let piece = list.next_piece()?.map(|piece| encoder(piece, is_first));

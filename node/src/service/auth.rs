@@ -46,7 +46,8 @@ impl Service {
             let text = "bcrypt: password length exceeds 72 bytes";
             return Err(Status::new(Code::Unknown, text));
         }
-        let (cost, salt) = (self.config.bcrypt_cost, self.random(|random| random as u8));
+        let cost = self.config.bcrypt_cost;
+        let salt = self.random(|random| random as u8);
         Ok(move || match bcrypt::hash_with_salt(plain, cost, salt) {
             Ok(hash) => Ok(hash.format_for_version(bcrypt::Version::TwoA)),
             Err(error) => Err(Status::new(Code::Unknown, format!("bcrypt: {error}"))),
@@ -88,7 +89,8 @@ impl Client {
     /// Returns the credentials of a valid token. A simple token consists of a secret, a dot, and
     /// the log index of its login.
     async fn resolve(&self, token: &[u8]) -> Option<Credentials> {
-        let (service, token) = (&self.service, std::str::from_utf8(token).ok()?);
+        let service = &self.service;
+        let token = std::str::from_utf8(token).ok()?;
         if let Some(jwt) = &service.config.jwt {
             return jwt.verify(token, service.unix_ms());
         }

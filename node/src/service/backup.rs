@@ -32,7 +32,8 @@ impl Call<'_> {
         let Some(archiver) = &service.config.backups.archiver else {
             return Ok(None);
         };
-        let (mut report, began_ms) = (archiver.report(), service.now_ms());
+        let mut report = archiver.report();
+        let began_ms = service.now_ms();
         for _ in 0..STATUS_POLLS {
             if report.is_recent(service.now_ms() - began_ms) {
                 break;
@@ -52,13 +53,15 @@ impl Call<'_> {
     /// call. With `needs_base`, it also waits for a full copy (a base) that is newer than the call.
     pub async fn await_backup(self, needs_base: bool) -> Result<(String, Report), Status> {
         let _room = self.enter(Request::Maintenance).await?;
-        let (service, archiver) = (&self.client.service, self.client.service.archiver()?);
+        let service = &self.client.service;
+        let archiver = self.client.service.archiver()?;
         // Commit a new entry, so that only an upload made after this call can satisfy the wait.
         propose(self.client, Op::Noop).await?;
         let log = self.client.fresh_reader(Request::Maintenance).await?.log();
         let index = log.snapshotter().newest_mark().applied.index.0;
         drop(log);
-        let (base_index, mut polls) = (if needs_base { index } else { 0 }, 0_u32);
+        let base_index = if needs_base { index } else { 0 };
+        let mut polls = 0_u32;
         loop {
             if polls.is_multiple_of(POLLS_PER_UPLOAD) {
                 archiver.hurry(base_index);

@@ -91,7 +91,8 @@ impl Call<'_> {
         password: String,
         stored: Option<String>,
     ) -> Result<String, Status> {
-        let (service, user) = (Arc::clone(&self.client.service), user.to_owned());
+        let service = Arc::clone(&self.client.service);
+        let user = user.to_owned();
         let salt = Sha256::digest(stored.as_deref().unwrap_or_default());
         let digest = Sha256::new_with_prefix(salt).chain_update(&password);
         let digest: [u8; 32] = digest.finalize().into();

@@ -26,18 +26,22 @@ impl Call<'_> {
     pub async fn defragment(self) -> Result<(), Status> {
         let _room = self.enter(Request::Maintenance).await?;
         let service = &self.client.service;
-        let (metrics, began_ns) = (&service.metrics.server, service.clock.monotonic_ns());
+        let metrics = &service.metrics.server;
+        let began_ns = service.clock.monotonic_ns();
         let _inflight = Open::new(metrics.defrag_inflight.clone());
         let reader = match service.member().leader {
             0 => service.reader()?,
             _ => self.client.fresh_reader(Request::Maintenance).await?,
         };
-        let (log, compacted) = (reader.log(), reader.compact_revision());
+        let log = reader.log();
+        let compacted = reader.compact_revision();
         let work = Arc::new(log.defragment());
-        let (mut total, mut progress_ms) = (0, service.now_ms());
+        let mut total = 0;
+        let mut progress_ms = service.now_ms();
         // Stop waiting if a snapshot from the leader replaces this member's files.
         while service.reader()?.log().is_same(&log) {
-            let (pruned, asked) = (reader.pruned_revision(), Arc::clone(&work));
+            let pruned = reader.pruned_revision();
+            let asked = Arc::clone(&work);
             // Reclaiming the active segment needs a newly committed entry, which requires a leader.
             let can_mark = service.member().leader != 0;
             let pending = move || Ok(asked.pending(pruned.0.max(0).cast_unsigned(), can_mark));

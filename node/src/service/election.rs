@@ -211,7 +211,8 @@ impl Call<'_> {
 
     /// Waits until the lock or election key of `claim` has been deleted.
     pub(crate) async fn await_loss(self, claim: &Claim) -> Result<(), Status> {
-        let (client, key) = (self.client.unbudgeted(), Interval::Key(claim.key.clone()));
+        let client = self.client.unbudgeted();
+        let key = Interval::Key(claim.key.clone());
         let call = client.call(self.terms);
         loop {
             let found = call
@@ -266,7 +267,8 @@ impl Call<'_> {
         let observer = self.client.clone().outliving_token();
         loop {
             if let Some((interval, after)) = watched {
-                let (stream, start) = (observer.call(self.terms).watch()?, Revision(after.0 + 1));
+                let stream = observer.call(self.terms).watch()?;
+                let start = Revision(after.0 + 1);
                 stream
                     .create(Watch {
                         start,

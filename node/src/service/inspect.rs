@@ -82,7 +82,8 @@ impl Call<'_> {
     /// start.
     pub async fn claims(self, from: Bytes) -> Result<(Vec<ListedClaim>, Option<Bytes>), Status> {
         self.browse(move |reader, visible| {
-            let (mut claims, mut next) = (Vec::new(), None);
+            let mut claims = Vec::new();
+            let mut next = None;
             let mut left = LEASED_KEYS_MAX;
             for interval in visible {
                 let keys = reader.leased_keys(interval.start().max(&from), left + 1);
@@ -120,7 +121,8 @@ impl Call<'_> {
         let _room = self.enter(Request::Browse).await?;
         let client = self.client;
         let reader = client.fresh_reader(Request::Browse).await?;
-        let (caller, state) = (client.clone(), Arc::clone(&reader));
+        let caller = client.clone();
+        let state = Arc::clone(&reader);
         let list = move || visible_leases(&caller, &state, from);
         let mut leases = client.offload(list).await?;
         // The next page's start must also be a lease that this user may see, because any user who
@@ -196,7 +198,8 @@ impl Service {
                 format!("quorate: the status exceeds the limit of {BRIEFING_BYTES_MAX} bytes");
             return Err(Status::new(Code::InvalidArgument, text));
         }
-        let (status, at_ms) = (status.into(), self.now_ms());
+        let status = status.into();
+        let at_ms = self.now_ms();
         *self.briefing.lock() = Some(Briefing { status, at_ms });
         Ok(())
     }

@@ -119,7 +119,8 @@ async fn range<T: Send + 'static>(
     mut request: RangeRequest,
     make: impl FnOnce(RangeResult, &MemberStatus) -> T + Send + 'static,
 ) -> Result<T, Status> {
-    let (client, service) = (call.client, &call.client.service);
+    let client = call.client;
+    let service = &call.client.service;
     service.metrics.server.range_ops.inc();
     validate::range(&request)?;
     let is_probe = matches!(&request.interval, Interval::Key(key) if key == HEALTH_KEY);
@@ -326,7 +327,8 @@ async fn read_txn(
     stopwatch: &mut Stopwatch<'_>,
     mut txn: Txn,
 ) -> Result<(Revision, TxnResult), Status> {
-    let (client, service) = (call.client, &call.client.service);
+    let client = call.client;
+    let service = &call.client.service;
     validate::txn(&txn, service.config.max_txn_ops)?;
     scope.inbound(&mut txn);
     stopwatch.enter(Phase::Quorum);

@@ -88,7 +88,8 @@ impl Call<'_> {
         let reader = self.client.reader(Request::KeepAlive(id))?;
         // Read the revision first, so that a success never reports a revision after the lease
         // ended.
-        let (revision, lease) = (reader.revision(), reader.lease(id));
+        let revision = reader.revision();
+        let lease = reader.lease(id);
         if lease.is_none() {
             return Ok((revision, None));
         }
@@ -117,7 +118,8 @@ impl Call<'_> {
         // Retry if the leader gives no TTL: it may be newly elected, or see the expiry first.
         for _ in 0..3 {
             let reader = self.client.fresh_reader(asked).await?;
-            let (revision, lease) = (reader.revision(), reader.lease(id));
+            let revision = reader.revision();
+            let lease = reader.lease(id);
             let Some(lease) = lease else {
                 return Ok((revision, None));
             };
@@ -141,7 +143,8 @@ impl Call<'_> {
                     .authorize(&reader, Request::Changes(&Interval::Key(key.clone())))?;
             }
             if let Some(remaining_ms) = service.handle.ask_lease(id, false).await {
-                let (remaining, granted) = (remaining_ms / 1000, lease.ttl);
+                let remaining = remaining_ms / 1000;
+                let granted = lease.ttl;
                 let keys = entered.scope.outbound(keys)?;
                 return Ok((
                     revision,

@@ -240,7 +240,8 @@ impl Call<'_> {
     pub async fn raise_feature_level(self) -> Result<(FeatureLevel, FeatureLevel), Status> {
         let _room = self.enter(Request::Maintenance).await?;
         let reader = self.client.fresh_reader(Request::Maintenance).await?;
-        let (previous, service) = (reader.members().feature_level, &self.client.service);
+        let previous = reader.members().feature_level;
+        let service = &self.client.service;
         service.handle.raise_feature_level().await?;
         Ok((previous, service.reader()?.members().feature_level))
     }

@@ -120,7 +120,8 @@ impl Service {
 }
 
 fn volume(service: &Service) {
-    let (metrics, volume) = (&service.metrics.server, service.handle.volume());
+    let metrics = &service.metrics.server;
+    let volume = service.handle.volume();
     let space = volume.space();
     let reserve_bytes = volume.reserve_bytes();
     metrics.volume_size_bytes.set(signed(space.total_bytes));
@@ -129,7 +130,8 @@ fn volume(service: &Service) {
 }
 
 fn picture(service: &Service, standing: &Standing) {
-    let (metrics, member) = (&service.metrics.server, &*standing.member);
+    let metrics = &service.metrics.server;
+    let member = &*standing.member;
     metrics
         .feature_level
         .set(member.versions.feature_level.0.into());

@@ -422,7 +422,8 @@ impl<'a> Call<'a> {
     /// Admits a stream. Returns a future that ends it if it requires a leader and has none.
     pub fn open_stream(self) -> Result<impl Future<Output = Status> + Send + use<>, Status> {
         self.enter_stream()?;
-        let (service, needs_leader) = (Arc::clone(&self.client.service), self.terms.needs_leader);
+        let service = Arc::clone(&self.client.service);
+        let needs_leader = self.terms.needs_leader;
         Ok(async move {
             if !needs_leader {
                 return std::future::pending().await;

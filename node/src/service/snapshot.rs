@@ -85,7 +85,8 @@ impl Call<'_> {
     }
 
     async fn native(self, reader: &Reader) -> Result<Archive, Status> {
-        let (service, backup) = (&self.client.service, reader.backup());
+        let service = &self.client.service;
+        let backup = reader.backup();
         let durable = async {
             while !backup.is_ready() {
                 service.clock.timer(DURABLE_INTERVAL).await;
@@ -103,10 +104,12 @@ impl Call<'_> {
 
 /// Starts a thread that writes etcd's format, and that ends when the receiver is dropped.
 fn export(service: &Arc<Service>, reader: Arc<Reader>) -> Result<Source, Status> {
-    let ((pieces, received), (done, outcome)) = (mpsc::channel(1), tokio::sync::oneshot::channel());
+    let (pieces, received) = mpsc::channel(1);
+    let (done, outcome) = tokio::sync::oneshot::channel();
     let service = Arc::clone(service);
     let work = move || {
-        let (export, log) = (reader.export(), reader.log());
+        let export = reader.export();
+        let log = reader.log();
         let mut began_ns = service.clock.monotonic_ns();
         let result = write_etcd(&export, &mut |piece, remaining_bytes| {
             let took = Duration::from_nanos(service.clock.monotonic_ns() - began_ns);
@@ -139,7 +142,8 @@ fn failed(error: &dyn std::error::Error) -> Status {
 impl Download {
     /// Returns the snapshot's next chunk and the remaining download, or `None` at the end.
     pub async fn next(mut self, client: &Client) -> Result<Option<(Bytes, Self)>, Status> {
-        let (service, clock) = (&client.service, &client.service.clock);
+        let service = &client.service;
+        let clock = &client.service.clock;
         let piece;
         (piece, self.source) = match self.source {
             Source::Native(mut archive, last) => {

@@ -160,10 +160,8 @@ impl Service {
     }
 
     fn memory_shortage(&self) -> Option<Shortage> {
-        let (state, limit) = (
-            self.handle.reader_for_status()?.memory(),
-            self.memory_limit(),
-        );
+        let state = self.handle.reader_for_status()?.memory();
+        let limit = self.memory_limit();
         // Discount keys deleted at the compacted revision, as freeing them needs another write.
         let spared_bytes = match state.is_compacted {
             true => state.spared_bytes,
@@ -202,7 +200,8 @@ impl Service {
     }
 
     pub(super) fn memory_limit(&self) -> MemoryLimit {
-        let (member, own) = (self.member(), self.own_limits());
+        let member = self.member();
+        let own = self.own_limits();
         let (member_id, memory_bytes, state_bytes) = match member.resources.smallest {
             Some((id, it)) if it.state_bytes < own.state_bytes => {
                 (id, it.memory_bytes, it.state_bytes)

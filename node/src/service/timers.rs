@@ -157,7 +157,8 @@ impl<'a> Stopwatch<'a> {
     /// Records the request's latency and outcome, and logs it if it was slow.
     pub(super) fn stop<T>(mut self, kind: Timed, answer: &Result<T, Status>) {
         self.enter(self.phase);
-        let (service, timers) = (&self.client.service, &self.client.service.timers);
+        let service = &self.client.service;
+        let timers = &self.client.service.timers;
         let seconds = self.phases_ns.iter().sum::<u64>() as f64 / 1e9;
         timers.requests[kind as usize].observe(answer.is_ok(), seconds);
         if kind == Timed::Range {
@@ -166,7 +167,8 @@ impl<'a> Stopwatch<'a> {
         if seconds * 1000.0 <= service.config.slow_request_ms as f64 {
             return;
         }
-        let (kind, caller) = (NAMES[kind as usize], &self.client.caller);
+        let kind = NAMES[kind as usize];
+        let caller = &self.client.caller;
         timers.keep(SlowRequest {
             unix_ms: service.unix_ms(),
             kind,

@@ -114,7 +114,8 @@ impl<'a> Writer<'a> {
     ) -> Result<Layout, Error> {
         let mut directory = Node::default();
         for (name, bucket) in buckets {
-            let (root, sequence) = (self.close(bucket)?, 0);
+            let root = self.close(bucket)?;
+            let sequence = 0;
             let value = [root, sequence].map(u64::to_le_bytes);
             directory.push(name.as_bytes(), value.as_flattened());
         }
@@ -128,7 +129,8 @@ impl<'a> Writer<'a> {
         let mut level = bucket.written;
         level.push(self.write(&mut bucket.leaf, LEAF, 0)?);
         while level.len() > 1 {
-            let (count, branches) = (level.len(), level.len().div_ceil(CHILDREN_MAX));
+            let count = level.len();
+            let branches = level.len().div_ceil(CHILDREN_MAX);
             let mut parents = Vec::new();
             for at in 0..branches {
                 let mut branch = Node::default();
@@ -145,13 +147,16 @@ impl<'a> Writer<'a> {
 
     /// Writes a node and empties it.
     fn write(&mut self, node: &mut Node, kind: u32, flags: u32) -> Result<Child, Error> {
-        let (id, pages) = (self.next_page, node.bytes().div_ceil(PAGE_BYTES));
-        let (count, page) = (node.elements.len(), &mut self.page);
+        let id = self.next_page;
+        let pages = node.bytes().div_ceil(PAGE_BYTES);
+        let count = node.elements.len();
+        let page = &mut self.page;
         page.clear();
         page_header(page, id, kind, count, pages);
         let mut offset = (1 + count) * HEADER_BYTES;
         for &(key_bytes, number) in &node.elements {
-            let (distance, key) = ((offset - page.len()) as u32, key_bytes as u32);
+            let distance = (offset - page.len()) as u32;
+            let key = key_bytes as u32;
             let words = match kind {
                 BRANCH => [distance, key, number as u32, (number >> 32) as u32],
                 _ => [flags, distance, key, number as u32],

@@ -127,7 +127,8 @@ fn read_extras(
             }
             match record {
                 Record::Delete { mod_rev, made, .. } => {
-                    let (kv, sub) = (versions.next_of(mod_rev.main)?, mod_rev.sub);
+                    let kv = versions.next_of(mod_rev.main)?;
+                    let sub = mod_rev.sub;
                     take(Imported::Version { kv, sub, made })?;
                     continue;
                 }
@@ -175,7 +176,8 @@ pub(super) fn read(file: File, take: Take<'_>) -> Result<(), Error> {
 /// Decodes a row of the `key` bucket. Its name consists of the main revision, `_`, the
 /// sub-revision, and `t` for a tombstone.
 fn version(name: &[u8], row: Bytes) -> Result<(KeyValue, u32), Error> {
-    let (main, sub) = (number(name, 0)?.cast_signed(), number(name, 9)?);
+    let main = number(name, 0)?.cast_signed();
+    let sub = number(name, 9)?;
     let kv: mvccpb::KeyValue = decode(row)?;
     let is_sound = match &name[17..] {
         b"t" => kv.version == 0,

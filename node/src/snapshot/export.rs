@@ -37,7 +37,8 @@ pub fn write_etcd(export: &Export, sink: Sink<'_>) -> Result<(), Error> {
         }
         Ok(())
     })?;
-    let (mut digest, mut remaining_bytes) = (Context::new(&SHA256), layout.bytes());
+    let mut digest = Context::new(&SHA256);
+    let mut remaining_bytes = layout.bytes();
     let mut send = |piece: &mut Vec<u8>| {
         digest.update(piece);
         remaining_bytes = remaining_bytes.saturating_sub(piece.len() as u64);
@@ -190,7 +191,8 @@ fn deletion(key: &[u8]) -> mvccpb::KeyValue {
 }
 
 fn row_name(main: u64, sub: u32, is_deletion: bool) -> Vec<u8> {
-    let (sub, end) = (u64::from(sub), &b"t"[..usize::from(is_deletion)]);
+    let sub = u64::from(sub);
+    let end = &b"t"[..usize::from(is_deletion)];
     [&main.to_be_bytes()[..], b"_", &sub.to_be_bytes(), end].concat()
 }
 
@@ -210,7 +212,8 @@ fn leases(export: &Export) -> impl Iterator<Item = Row> {
     let negative = export.leases.partition_point(|(id, _)| id.0 < 0);
     let (last, first) = export.leases.split_at(negative);
     first.iter().chain(last).map(|(id, lease)| {
-        let (id, ttl) = (id.0, lease.ttl);
+        let id = id.0;
+        let ttl = lease.ttl;
         (id.to_be_bytes().into(), Lease { id, ttl }.encode_to_vec())
     })
 }

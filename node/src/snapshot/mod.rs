@@ -124,7 +124,8 @@ impl Snapshot {
         } else {
             bytes
         });
-        let (mut digest, mut buffer) = (Context::new(&SHA256), vec![0; 1 << 20]);
+        let mut digest = Context::new(&SHA256);
+        let mut buffer = vec![0; 1 << 20];
         while let count @ 1.. = payload.read(&mut buffer)? {
             digest.update(&buffer[..count]);
         }

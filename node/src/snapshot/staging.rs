@@ -25,7 +25,8 @@ const RESTORED: &str = "restored";
 
 /// Returns why no member can start in this directory, if a restore has not finished there.
 pub(crate) fn unfinished(dir: &Path) -> Option<String> {
-    let (restoring, restored) = (dir.join(RESTORING), dir.join(RESTORED));
+    let restoring = dir.join(RESTORING);
+    let restored = dir.join(RESTORED);
     if restored.is_dir() {
         return Some(format!(
             "a restore was interrupted in its last step. Move the files in {restored:?} to \
@@ -123,7 +124,8 @@ impl Scratch {
     }
 
     fn move_up(&self) -> io::Result<()> {
-        let (complete, target) = (self.target.join(RESTORED), File::open(&self.target)?);
+        let complete = self.target.join(RESTORED);
+        let target = File::open(&self.target)?;
         fs::rename(self.path(), &complete)?;
         target.sync_all()?;
         for entry in Vec::from_iter(fs::read_dir(&complete)?) {
@@ -261,7 +263,8 @@ impl Staging {
     ) -> Result<Summary, Error> {
         let (store, summary) = super::summarize(&self.to)?;
         let mut how = how(summary.revision.cast_unsigned());
-        let (name, urls) = (&self.member.name, &self.member.advertise_peer_urls);
+        let name = &self.member.name;
+        let urls = &self.member.advertise_peer_urls;
         let contents = Contents {
             revision: summary.revision,
             feature_level: store.feature_level().0,
@@ -279,7 +282,8 @@ impl Staging {
             .map_err(LifecycleError::from)?;
         adopt_history(&self.to.disk, &mut self.dir, store, &new, &how)?;
         guard::create(&*self.to.disk)?;
-        let (made, target) = (self.scratch.path(), &self.scratch.target);
+        let made = self.scratch.path();
+        let target = &self.scratch.target;
         self.wal.map(|wal| wal.finish(&made)).transpose()?;
         let moved = self.scratch.move_up();
         moved.map_err(|source| Error::Rename(target.clone(), source))?;

@@ -108,7 +108,8 @@ mod tests {
     #[test]
     fn directory_with_etcd_data_or_a_deleted_guard_file_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
-        let (disk, guard) = (RealDisk::new(dir.path()), dir.path().join(GUARD));
+        let disk = RealDisk::new(dir.path());
+        let guard = dir.path().join(GUARD);
         let rejection = || check(&disk).unwrap_err().to_string();
         fs::create_dir_all(guard.join("snap")).unwrap();
         assert!(rejection().contains("is an etcd data directory"));

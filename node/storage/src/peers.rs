@@ -85,7 +85,8 @@ pub fn decide(seen: Option<&PeerIncarnation>, claimed: &PeerIncarnation) -> Peer
         mark!("peer: has another directory");
         return PeerDecision::Refuse(PeerRefusal::OtherDirectory);
     }
-    let (seen, claimed) = (seen.start, claimed.start);
+    let seen = seen.start;
+    let claimed = claimed.start;
     match claimed.incarnation.cmp(&seen.incarnation) {
         std::cmp::Ordering::Less => PeerDecision::Refuse(PeerRefusal::OlderStart {
             seen,

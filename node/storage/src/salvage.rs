@@ -95,7 +95,8 @@ impl<'d> Stopped<'d> {
     /// Returns the entries of the write-ahead log in `dir` of `wal` that follow `applied`.
     pub fn entries_after(&self, wal: &dyn Disk, dir: &str, applied: EntryId) -> Remainder {
         self.read_log(wal, dir, applied).unwrap_or_else(|error| {
-            let (entries, loss) = (Vec::new(), Some(format!("is unreadable ({error})")));
+            let entries = Vec::new();
+            let loss = Some(format!("is unreadable ({error})"));
             Remainder { entries, loss }
         })
     }

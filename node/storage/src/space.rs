@@ -85,7 +85,8 @@ mod tests {
     #[test]
     fn space_budgets_scale_with_the_volume_within_limits() {
         let parts = |total| {
-            let (segment, catchup) = (segment_bytes_max(total), catchup_bytes_max(total));
+            let segment = segment_bytes_max(total);
+            let catchup = catchup_bytes_max(total);
             (segment, catchup, reserve_bytes(total))
         };
         assert_eq!(parts(64 << 20), (256 << 10, 1 << 20, 4 << 20));

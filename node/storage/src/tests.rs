@@ -192,7 +192,8 @@ fn f05_truncated_file_causes_no_silent_loss() {
 
 #[test]
 fn n9_missing_or_substituted_file_causes_no_silent_loss() {
-    let (original, other) = (member(100), member(200));
+    let original = member(100);
+    let other = member(200);
     let all = files(&original);
     for file in &all {
         let disk = original.fork(0);

@@ -408,7 +408,8 @@ mod tests {
 
     #[test]
     fn power_loss_during_a_write_leaves_the_old_or_new_content() {
-        let (old, new) = (Bytes::from(vec![1; 200]), Bytes::from(vec![2; 150]));
+        let old = Bytes::from(vec![1; 200]);
+        let new = Bytes::from(vec![2; 150]);
         // Run with no damaged copy, and with each copy damaged beforehand.
         for damaged in [None, Some("record"), Some("record.copy")] {
             for changes in 0.. {
@@ -438,7 +439,8 @@ mod tests {
 
     #[test]
     fn two_interrupted_writes_still_leave_one_valid_copy_of_a_record() {
-        let (old, new) = (Bytes::from(vec![1; 200]), Bytes::from(vec![2; 200]));
+        let old = Bytes::from(vec![1; 200]);
+        let new = Bytes::from(vec![2; 200]);
         for first in 0..4 {
             for second in 0..4 {
                 let disk = SimDisk::new(0);

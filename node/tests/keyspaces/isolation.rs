@@ -156,7 +156,8 @@ fn assert_confined(asked: &str, answer: &Value) {
 /// Returns the data of root and of the other keyspace. With `creates`, it writes that data first.
 fn foreign_data(pool: &Pool, creates: bool) -> Vec<Value> {
     let [with_key, empty, of_root] = FOREIGN_LEASES;
-    let (root, neighbor) = (&pool.root, &pool.neighbor);
+    let root = &pool.root;
+    let neighbor = &pool.neighbor;
     if creates {
         for (token, id) in [(neighbor, with_key), (neighbor, empty), (root, of_root)] {
             pool.ok(token, "lease/grant", json!({"ID": id, "TTL": 9000}));
@@ -201,7 +202,8 @@ fn foreign_data(pool: &Pool, creates: bool) -> Vec<Value> {
 
 #[tokio::test]
 async fn no_request_of_a_tenant_reads_or_changes_the_data_of_others() {
-    let (pool, mut generator) = (Pool::new().await, Generator(1));
+    let pool = Pool::new().await;
+    let mut generator = Generator(1);
     let before = foreign_data(&pool, true);
     let routes: Value = serde_json::from_str(include_str!("../../../docs/openapi.json")).unwrap();
     let descriptors = DescriptorPool::decode(quorate_api::DESCRIPTORS).unwrap();
@@ -281,10 +283,8 @@ async fn next_key(stream: &mut tonic::Streaming<pb::WatchResponse>) -> bytes::By
 #[tokio::test]
 async fn watch_event_has_the_keyspace_prefix_for_root_but_not_for_the_tenant() {
     let pool = Pool::new().await;
-    let (mut root, mut shop) = (
-        watch_all(&pool, &pool.root, 0).await,
-        watch_all(&pool, &pool.shop, 0).await,
-    );
+    let mut root = watch_all(&pool, &pool.root, 0).await;
+    let mut shop = watch_all(&pool, &pool.shop, 0).await;
     pool.put(&pool.neighbor, "a", SECRET);
     assert_eq!(next_key(&mut root).await, "keyspaces/shop0/a");
     pool.put(&pool.shop, "b", "own");

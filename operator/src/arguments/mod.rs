@@ -30,7 +30,8 @@ pub fn of_pod(spec: &KvClusterSpec, names: &ClusterNames, domain: &str, epoch: u
         TlsMode::OperatorManaged | TlsMode::Secret | TlsMode::CertManager => "https",
     };
     let tls = &spec.tls;
-    let (client, peer) = (scheme(tls.client.mode), scheme(tls.peer.mode));
+    let client = scheme(tls.client.mode);
+    let peer = scheme(tls.peer.mode);
     let mut arguments = vec![
         "node".to_owned(),
         // The node waits for `Bootstrap` or `Join`, and never forms a cluster alone (H1, H2).

@@ -65,7 +65,8 @@ impl Authority {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
         // The CAs of a cluster need distinct names, because a leaf identifies its issuer by name.
-        let (cluster, namespace) = (&names.cluster, &names.namespace);
+        let cluster = &names.cluster;
+        let namespace = &names.namespace;
         let mark: String = key.public_key_raw()[1..5]
             .iter()
             .map(|byte| format!("{byte:02x}"))

@@ -52,7 +52,8 @@ pub struct ClusterNames {
 impl ClusterNames {
     /// Returns a holder's common name, which `--admin-cert-allowed-cn` and authentication check.
     pub fn common_name(&self, holder: Holder) -> String {
-        let (cluster, namespace) = (&self.cluster, &self.namespace);
+        let cluster = &self.cluster;
+        let namespace = &self.namespace;
         match holder {
             Holder::Member => format!("{cluster}.{namespace}.member"),
             Holder::ClientPort => format!("{cluster}.{namespace}.client-port"),

@@ -68,7 +68,8 @@ mod tests {
             client_services: Vec::new(),
         };
         let create = || Authority::create(&names, Use::Client, 1_000_000, 1_000).unwrap();
-        let (old, new) = (create(), create());
+        let old = create();
+        let new = create();
         let rotating = |phase| Authorities {
             phase,
             current: Some(&old),

@@ -31,7 +31,8 @@ impl Asked {
             Some("ca") => Request::Authority,
             _ => return Err(wrong()),
         };
-        let (mut token, mut grace_s) = (None, None);
+        let mut token = None;
+        let mut grace_s = None;
         for part in parts {
             match part.split_once('=') {
                 Some(("token", text)) if !text.is_empty() && text.len() <= TOKEN_BYTES_MAX => {

@@ -311,7 +311,8 @@ fn settle(
         return Step::Wait { members, what };
     }
     if leaves_a_phase && !facts.held_for.is_empty() {
-        let (members, what) = (facts.held_for.clone(), "keyspaces");
+        let members = facts.held_for.clone();
+        let what = "keyspaces";
         return Step::Wait { members, what };
     }
     then

@@ -260,7 +260,8 @@ impl Provided {
 
 /// Describes the issuance or rotation of operator-managed certificates that is in progress.
 fn rotation(of: Use, facts: &Facts) -> Option<Verdict> {
-    let (label, phase) = (of.label(), facts.phase);
+    let label = of.label();
+    let phase = facts.phase;
     match next(facts) {
         Step::Rest { .. } => None,
         Step::Wait { members, what } => {

@@ -230,7 +230,8 @@ impl ArchiveAccess {
 impl BackupSpec {
     /// Returns `None` if backup is off.
     pub fn archive(&self) -> Option<Archive<'_>> {
-        let (url, access) = (self.url.as_deref()?, &self.access);
+        let url = self.url.as_deref()?;
+        let access = &self.access;
         Some(Archive { url, access })
     }
 
@@ -246,7 +247,8 @@ impl BackupSpec {
 
 impl RestoreSpec {
     pub fn archive(&self) -> Option<Archive<'_>> {
-        let (url, access) = (self.url.as_deref()?, &self.access);
+        let url = self.url.as_deref()?;
+        let access = &self.access;
         Some(Archive { url, access })
     }
 }

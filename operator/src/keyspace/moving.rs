@@ -136,7 +136,8 @@ pub fn next(
     target: &pb::ListResponse,
     is_caught_up: bool,
 ) -> Next {
-    let (from, to) = (source.keyspaces.first(), target.keyspaces.first());
+    let from = source.keyspaces.first();
+    let to = target.keyspaces.first();
     let serves = |copy: &&pb::Keyspace| matches!(copy.stage(), Stage::Active | Stage::Frozen);
     let has_moved = to.is_some_and(|to| has_arrived(to, order.id));
     let is_twin = |(from, to): (&pb::Keyspace, &pb::Keyspace)| {
@@ -163,7 +164,8 @@ pub fn next(
         };
     };
     let is_ours = |copy: &pb::Keyspace| copy.move_id == order.id;
-    let (filling, is_wanted) = (to.filter(|it| is_ours(it)), order.is_wanted);
+    let filling = to.filter(|it| is_ours(it));
+    let is_wanted = order.is_wanted;
     let first = after(Predecessor::Sealed(source.revision));
     let lacks_consent = becomes_long(target.revision, first) && !order.allows_long_revisions;
     match (from.stage(), filling) {
@@ -224,7 +226,8 @@ fn fill(
     to: &pb::Keyspace,
     is_caught_up: bool,
 ) -> Next {
-    let (progress, stage) = (to.progress.clone().unwrap_or_default(), from.stage());
+    let progress = to.progress.clone().unwrap_or_default();
+    let stage = from.stage();
     let is_final = stage != Stage::Active
         && progress.next.is_none()
         && progress.frozen_generation == from.generation;

@@ -61,7 +61,8 @@ impl<'a> Partition<'a> {
 
     /// Returns the call that creates the partition or updates its settings and routing table.
     pub fn ensure(&self, settings: pb::Settings, mut routes: Option<pb::RouteChange>) -> Decision {
-        let (name, cluster) = (self.keyspace.name_any(), &self.place.cluster);
+        let name = self.keyspace.name_any();
+        let cluster = &self.place.cluster;
         self.check_pool(cluster)?;
         if !self.place.created {
             self.check_vacant(cluster)?;
@@ -116,7 +117,9 @@ impl<'a> Partition<'a> {
         let Some(full) = self.served().filter(|it| !it.full_reason.is_empty()) else {
             return Ok(None);
         };
-        let (partition, cluster, why) = (&self.spec.name, &self.place.cluster, &full.full_reason);
+        let partition = &self.spec.name;
+        let cluster = &self.place.cluster;
+        let why = &full.full_reason;
         problem(
             Reason::Full,
             format!("Partition {partition} in KvCluster {cluster} rejects writes, because {why}."),
@@ -138,7 +141,8 @@ impl<'a> Partition<'a> {
 
     /// Checks that no other cluster already has this partition, before an empty one is created.
     fn check_new(&self) -> Result<(), Problem> {
-        let (partition, home) = (&self.spec.name, &self.place.cluster);
+        let partition = &self.spec.name;
+        let home = &self.place.cluster;
         if self.observed.cluster(home).is_some_and(|it| it.is_deleting) {
             return problem(
                 Reason::ClusterNotFound,
@@ -172,7 +176,8 @@ impl<'a> Partition<'a> {
     }
 
     fn check_adopted(&self, stored: &pb::Keyspace) -> Result<(), Problem> {
-        let (name, cluster) = (&stored.name, &self.place.cluster);
+        let name = &stored.name;
+        let cluster = &self.place.cluster;
         let other = name_of(stored).filter(|it| **it != self.spec.name);
         let message = if let Some(other) = other {
             format!(
@@ -194,7 +199,8 @@ impl<'a> Partition<'a> {
 
     /// Continues or cancels the partition's move to another cluster, or explains why none starts.
     pub fn relocate(&self) -> Decision {
-        let (from, wanted) = (&self.place.cluster, &self.spec.cluster);
+        let from = &self.place.cluster;
+        let wanted = &self.spec.cluster;
         let Some(to) = &self.place.moving_to else {
             return match from == wanted || !self.place.created {
                 true => Ok(None),
@@ -232,7 +238,8 @@ impl<'a> Partition<'a> {
                 .get(crate::crd::ANNOTATION_ALLOW_LONG_REVISIONS)
                 .is_some_and(|value| value == "true"),
         };
-        let (from, to) = (from.clone(), to.clone());
+        let from = from.clone();
+        let to = to.clone();
         Ok(Some(Call::Move { from, to, order }))
     }
 
@@ -267,7 +274,8 @@ impl<'a> Partition<'a> {
     }
 
     fn explain_wait(&self) -> Result<(), Problem> {
-        let (name, cluster) = (self.keyspace.name_any(), &self.spec.cluster);
+        let name = self.keyspace.name_any();
+        let cluster = &self.spec.cluster;
         self.check_vacant(cluster)?;
         let is_former = self
             .places

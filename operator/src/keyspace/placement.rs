@@ -195,7 +195,8 @@ fn follow_move(
     let Some(to) = place.moving_to.clone() else {
         return;
     };
-    let (target, id) = (observed.stored(&to), id_of(place));
+    let target = observed.stored(&to);
+    let id = id_of(place);
     if matches!(target, Ok(Some(it)) if has_arrived(it, id)) {
         arrive(place, &to, observed);
     } else {

@@ -86,7 +86,8 @@ pub fn warnings(keyspace: &KvKeyspace, observed: &Observed) -> Vec<Warning> {
     };
     let warning = |place: PartitionStatus| {
         let before = recorded(keyspace, &place.name).filter(|it| it.created);
-        let (name, home) = (&place.name, &place.cluster);
+        let name = &place.name;
+        let home = &place.cluster;
         match (before, &place.moving_to) {
             (None, _) if keyspace.spec.adopt && observed.stored(home) == Ok(None) => Some((
                 "NothingToAdopt",
@@ -202,7 +203,9 @@ fn restoring(place: &PartitionStatus, observed: &Observed) -> Option<String> {
 }
 
 fn moving(place: &PartitionStatus, observed: &Observed) -> Option<String> {
-    let (name, from, to) = (&place.name, &place.cluster, place.moving_to.as_ref()?);
+    let name = &place.name;
+    let from = &place.cluster;
+    let to = place.moving_to.as_ref()?;
     let copied = observed
         .stored(to)
         .ok()

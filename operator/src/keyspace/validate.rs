@@ -79,7 +79,8 @@ fn check_partitions(keyspace: &KvKeyspace) -> Result<(), String> {
                 .to_owned(),
         );
     }
-    let (mut clusters, mut resources) = (BTreeSet::new(), BTreeSet::new());
+    let mut clusters = BTreeSet::new();
+    let mut resources = BTreeSet::new();
     for (index, partition) in partitions.iter().enumerate() {
         let path = format!("spec.partitions[{index}]");
         if !clusters.insert(&partition.cluster) {

@@ -302,7 +302,8 @@ fn expectation(pattern: &str) -> String {
 
 fn range(tree: &Tree, number: f64, schema: &Map<String, Value>, path: &str) -> Result<(), Wrong> {
     let limit = |name: &str| schema.get(name).and_then(Value::as_f64);
-    let (least, most) = (limit("minimum"), limit("maximum"));
+    let least = limit("minimum");
+    let most = limit("maximum");
     if least.is_none_or(|least| number >= least) && most.is_none_or(|most| number <= most) {
         return Ok(());
     }

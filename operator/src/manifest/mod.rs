@@ -159,7 +159,8 @@ fn all_of_kind<T: DeserializeOwned>(
     kind: &str,
     schema: &Schema,
 ) -> Result<Vec<T>, ManifestError> {
-    let (mut all, mut names) = (Vec::new(), BTreeSet::new());
+    let mut all = Vec::new();
+    let mut names = BTreeSet::new();
     for document in read_documents(file, text)? {
         if document.node == Node::Null
             || kind_of(file, &document).map_err(|it| with_hint(text, it))? != kind
@@ -332,7 +333,9 @@ fn yaml_or_json(text: &str) -> Result<Vec<Tree>, serde_saphyr::Error> {
     };
     let mut objects = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
     // A comma after each object makes a YAML list, in which the line numbers stay the same.
-    let (mut list, mut start, mut count) = ("[".to_owned(), 0, 0);
+    let mut list = "[".to_owned();
+    let mut start = 0;
+    let mut count = 0;
     while text.trim_start().starts_with('{') && matches!(objects.next(), Some(Ok(_))) {
         list.extend([&text[start..objects.byte_offset()], ","]);
         (start, count) = (objects.byte_offset(), count + 1);

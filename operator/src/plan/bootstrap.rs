@@ -177,7 +177,8 @@ fn volume<'a>(
 
 /// Returns the state that the first member's node reports, once it runs on `volume`.
 fn node<'a>(facts: &Facts<'a>, volume: &VolumeView) -> Result<&'a NodeView, Note> {
-    let (life, pod) = (facts.life(FIRST), facts.pod(FIRST));
+    let life = facts.life(FIRST);
+    let pod = facts.pod(FIRST);
     let running = life.filter(|life| matches!(life.state, LifeState::Running));
     let Some(life) = running else {
         return Err(waiting(format!("{pod} is starting.")));

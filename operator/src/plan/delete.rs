@@ -82,7 +82,8 @@ fn release_volumes(facts: &Facts, when_deleted: VolumePolicy) -> Result<Step, No
         {
             continue;
         }
-        let (slot, uid) = (*slot, volume.uid.clone());
+        let slot = *slot;
+        let uid = volume.uid.clone();
         match when_deleted {
             VolumePolicy::Delete if volume.deleting => {
                 return Err(waiting(format!(

@@ -89,8 +89,10 @@ fn obstacle(facts: &Facts, volumes: &[Sized]) -> Option<Note> {
 
 /// Returns why a volume cannot reach the desired size, or `None` if it only needs time.
 fn stuck(facts: &Facts, volume: &Sized, wanted: u64) -> Option<Note> {
-    let (slot, size) = (volume.slot, show_bytes(wanted));
-    let (pod, has) = (facts.pod(slot), show_bytes(volume.capacity));
+    let slot = volume.slot;
+    let size = show_bytes(wanted);
+    let pod = facts.pod(slot);
+    let has = show_bytes(volume.capacity);
     match &volume.volume.growth {
         Growth::Refused(why) if volume.requested < wanted => Some(note(
             Reason::NotExpandable,

@@ -158,7 +158,8 @@ fn settled(facts: &Facts, _: MemberId) -> (bool, String) {
 }
 
 fn quorum_present(facts: &Facts, _: MemberId) -> (bool, String) {
-    let (alive, needed) = (facts.healthy.len(), quorum(facts.voters.len()));
+    let alive = facts.healthy.len();
+    let needed = quorum(facts.voters.len());
     let voters = facts.voters.len();
     if alive >= needed && voters > 0 {
         (
@@ -297,7 +298,8 @@ fn budget_raised(facts: &Facts, _: MemberId) -> (bool, String) {
 }
 
 fn quorum_with(facts: &Facts, target: MemberId) -> (bool, String) {
-    let (alive, voters) = (facts.healthy.len() + 1, facts.voters.len() + 1);
+    let alive = facts.healthy.len() + 1;
+    let voters = facts.voters.len() + 1;
     let needed = quorum(voters);
     if alive >= needed {
         (

@@ -95,7 +95,8 @@ pub(super) fn resume(facts: &Facts, operation: &Operation, hibernate: &Hibernate
             was: slots.count,
         });
     }
-    let (alive, voters) = (facts.healthy.len(), facts.voters.len());
+    let alive = facts.healthy.len();
+    let voters = facts.voters.len();
     if facts.membership.is_none() || alive < quorum(voters) {
         let message = format!("The cluster is waking. Healthy voters: {alive}.");
         return Decision::Wait(note(Reason::Hibernating, message));

@@ -79,7 +79,8 @@ fn above_bound(facts: &Facts) -> Option<Step> {
         let stamp = volume.stamp.as_ref()?;
         let ours = Some(stamp.cluster_uuid) == facts.cluster();
         let free = facts.member(stamp.member).is_none() && !facts.is_occupied(*slot);
-        let (slot, uid) = (*slot, volume.uid.clone());
+        let slot = *slot;
+        let uid = volume.uid.clone();
         (ours && free && !volume.deleting).then_some(Step::DeleteVolume { slot, uid })
     })
 }

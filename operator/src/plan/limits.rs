@@ -57,7 +57,8 @@ fn exhausted_by_update(facts: &Facts) -> Option<u64> {
         let limits = lives.iter().map(|(_, life)| life.memory_limit_bytes);
         limits.map(|limit| limit.unwrap_or(u64::MAX)).min()
     };
-    let (before, after) = (smallest(&outdated)?, smallest(&updated)?);
+    let before = smallest(&outdated)?;
+    let after = smallest(&updated)?;
     // The kernel rounds a limit down to whole pages.
     let is_lowered_to_it = after < before && after <= bytes.saturating_add(1 << 20);
     (only_outdated_fit || is_lowered_to_it).then_some(bytes)

@@ -129,7 +129,8 @@ fn hibernate(facts: &Facts) -> Decision {
         return Decision::Pass;
     };
     if slots.count.is_some_and(|count| count > 0) {
-        let (count, was) = (0, slots.count);
+        let count = 0;
+        let was = slots.count;
         return Decision::Act(Step::SetSlots { count, was });
     }
     Decision::Wait(match facts.is_occupied(FIRST) {

@@ -59,7 +59,8 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     let Some((member, (slot, class))) = next else {
         return Decision::Pass;
     };
-    let (pod, wanted) = (facts.pod(slot), &class.wanted);
+    let pod = facts.pod(slot);
+    let wanted = &class.wanted;
     let only_member = (facts.voters.len() == 1).then_some(
         "it is the only member. Set spec.replicas to 3, and set it back when the cluster is ready",
     );

@@ -46,7 +46,8 @@ pub(super) fn broken(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     }
     let mut lives = slots.lives.range(..Slot(count)).map(|(_, life)| life);
     if let (Some(other), true) = (lives.find(|life| is_restarting(life)), rank > DEAD) {
-        let (other, next) = (&other.label, &life.label);
+        let other = &other.label;
+        let next = &life.label;
         let message = format!("Waiting for {other} to restart before {next} is updated.");
         return Decision::Mention(note(Reason::Updating, message));
     }

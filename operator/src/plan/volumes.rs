@@ -99,7 +99,8 @@ fn displace(
     condemned: Option<&VolumeUid>,
     reason: Reason,
 ) -> Decision {
-    let (slot, uid) = (wanted.slot, volume.uid.clone());
+    let slot = wanted.slot;
+    let uid = volume.uid.clone();
     let Some(stamp) = &volume.stamp else {
         return claim_unstamped(facts, wanted, volume, condemned, reason);
     };
@@ -140,7 +141,8 @@ fn claim_unstamped(
     condemned: Option<&VolumeUid>,
     reason: Reason,
 ) -> Decision {
-    let (slot, uid) = (wanted.slot, volume.uid.clone());
+    let slot = wanted.slot;
+    let uid = volume.uid.clone();
     if condemned == Some(&uid) {
         return Decision::Act(Step::DeleteVolume { slot, uid });
     }

@@ -111,7 +111,8 @@ async fn round(
     let observed = host.observe(keyspace).await?;
     let mut planned = plan(keyspace, &observed);
     let (intent, _) = status(keyspace, &observed, &planned, host.now());
-    let (is_new, mut recording) = (!is_recorded(keyspace, &intent.partitions), Ok(()));
+    let is_new = !is_recorded(keyspace, &intent.partitions);
+    let mut recording = Ok(());
     if is_new {
         pass.warnings.extend(warnings(keyspace, &observed));
         recording = host.publish(keyspace, &intent).await;

@@ -121,7 +121,8 @@ pub(super) async fn apply<A: Addresses>(
             Ok(Applied::Done)
         }
         Call::Move { from, to, order } => {
-            let (mut source, mut target) = (None, None);
+            let mut source = None;
+            let mut target = None;
             for (name, contact) in contacts {
                 if name == from {
                     source = Some(contact);

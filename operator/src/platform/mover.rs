@@ -170,9 +170,11 @@ impl<S: Side> Mover<'_, S> {
             exact: progress.exact,
             ..pb::ExportRequest::default()
         };
-        let (theirs, ours) = (checksum_at(progress.revision), checksum_at(0));
+        let theirs = checksum_at(progress.revision);
+        let ours = checksum_at(0);
         let (theirs, ours) = join(self.source.export(theirs), self.target.export(ours)).await;
-        let (theirs, ours) = (theirs?, ours?);
+        let theirs = theirs?;
+        let ours = ours?;
         if theirs.unreadable {
             return Ok(None);
         }

@@ -24,7 +24,9 @@ pub(super) fn counted(
 ) -> Client {
     let namespace = client.default_namespace().to_owned();
     let service = tower::service_fn(move |request: Request<Body>| {
-        let (client, calls, clock) = (client.clone(), calls.clone(), clock.clone());
+        let client = client.clone();
+        let calls = calls.clone();
+        let clock = clock.clone();
         let throttle = throttle.clone();
         async move {
             let uri = request.uri().clone();

@@ -150,7 +150,8 @@ async fn report(key: &Key, tools: &Tools, pass: &Pass) {
         }
     });
     for (step, outcome) in &pass.steps {
-        let (name, detail) = (step.name(), format!("{step:?}"));
+        let name = step.name();
+        let detail = format!("{step:?}");
         match outcome {
             Ok(Applied::Queued) | Err(Error::NotYet(_)) => {}
             Ok(_) => tracing::info!(keyspace = %key, step = name, detail, "done"),

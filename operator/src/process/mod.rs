@@ -181,7 +181,8 @@ async fn work(
         settings: settings.check,
         clock,
     };
-    let (mut stop, mut lost) = (pin!(stop), pin!(lost));
+    let mut stop = pin!(stop);
+    let mut lost = pin!(lost);
     let mut triggers = watch::triggers(&client, &settings.namespaces, settings.selector.as_deref());
     let mut keyspaces = Box::pin(keyspaces::work(&tools, settings));
     let mut queue = Queue::new(settings.concurrency);

@@ -58,7 +58,8 @@ pub(super) struct Worker {
 
 impl Worker {
     pub fn new(key: Key, tools: &Tools) -> Worker {
-        let (client, domain) = (tools.client.clone(), tools.domain.clone());
+        let client = tools.client.clone();
+        let domain = tools.domain.clone();
         let platform = Kubernetes::new(client, &key.namespace, &key.name, domain, tools.settings);
         Worker {
             platform: platform.with_clock(tools.clock.clone()),
@@ -105,7 +106,8 @@ impl Worker {
         on(&tools.board, |shared| {
             shared.metrics.error(error.category())
         });
-        let (cluster, category) = (&self.key, error.category());
+        let cluster = &self.key;
+        let category = error.category();
         match error {
             Error::Conflict(_) => {
                 tracing::info!(%cluster, %error, "conflict; retrying reconciliation");
@@ -139,7 +141,8 @@ impl Worker {
             let why = plan.notes.first().map_or("", |note| note.message.as_str());
             match (&plan.step, &pass.failure) {
                 (Some(step), None) => {
-                    let (step_name, rule) = (step.name(), plan.rule);
+                    let step_name = step.name();
+                    let rule = plan.rule;
                     tracing::info!(%cluster, step = step_name, rule, detail = brief(step), why, "done");
                     said.extend(events::of_step(step, &before));
                 }
@@ -148,7 +151,9 @@ impl Worker {
                     tracing::info!(%cluster, step = step_name, why = %error, "step is waiting");
                 }
                 (Some(step), Some(error)) => {
-                    let (step_name, rule, category) = (step.name(), plan.rule, error.category());
+                    let step_name = step.name();
+                    let rule = plan.rule;
+                    let category = error.category();
                     tracing::warn!(%cluster, step = step_name, rule, category, %error, "the step failed");
                 }
                 (None, _) if why != self.awaited => {

@@ -377,7 +377,8 @@ impl Store {
     /// Applies the API server's checks to a change of a PVC's size.
     fn resizable(&self, before: &Value, after: &Value) -> Result<(), (u16, String)> {
         let size = |claim: &Value| bytes(&claim["spec"]["resources"]["requests"]["storage"]);
-        let (old, new) = (size(before), size(after));
+        let old = size(before);
+        let new = size(after);
         if old == new {
             return Ok(());
         }

@@ -161,7 +161,8 @@ fn available(facts: &Facts, inputs: &Inputs) -> Finding {
 }
 
 pub(super) fn quorum_message(facts: &Facts) -> String {
-    let (alive, voters) = (facts.healthy.len(), facts.voters.len());
+    let alive = facts.healthy.len();
+    let voters = facts.voters.len();
     let needed = quorum(voters);
     let counted = format!("{alive} of {voters} voters are healthy and {needed} are needed.");
     let missing = facts

@@ -197,7 +197,8 @@ fn progressing(facts: &Facts, inputs: &Inputs) -> Finding {
 }
 
 fn scale_complete(facts: &Facts, inputs: &Inputs) -> Finding {
-    let (voters, wanted) = (facts.voters.len(), inputs.desired.replicas as usize);
+    let voters = facts.voters.len();
+    let wanted = inputs.desired.replicas as usize;
     let is_scaling = inputs.record.operation.as_ref().is_some_and(|operation| {
         matches!(
             operation.kind,

@@ -35,7 +35,8 @@ pub(super) fn lost_quorum(facts: &Facts, inputs: &Inputs) -> Option<String> {
         .map(|(slot, member)| what_is_known(facts, *slot, *member))
         .collect();
     let out = found.iter().filter(|(out, _)| *out).count();
-    let (left, needed) = (voters.len() - out, quorum(voters.len()));
+    let left = voters.len() - out;
+    let needed = quorum(voters.len());
     if voters.is_empty() || left >= needed {
         return None;
     }
@@ -78,7 +79,8 @@ fn is_out_of_memory(facts: &Facts, slot: Slot) -> bool {
 fn remedy(facts: &Facts, inputs: &Inputs, voters: &[(Slot, MemberId)]) -> String {
     let count =
         |is: fn(&Facts, Slot) -> bool| voters.iter().filter(|(slot, _)| is(facts, *slot)).count();
-    let (lost, out_of_memory) = (count(has_lost_its_data), count(is_out_of_memory));
+    let lost = count(has_lost_its_data);
+    let out_of_memory = count(is_out_of_memory);
     if lost == voters.len() {
         return "None of them has any data left: restore their volumes, or delete the cluster and \
             recreate it from a backup."

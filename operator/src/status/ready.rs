@@ -127,7 +127,8 @@ fn restoring(facts: &Facts, inputs: &Inputs) -> Explanation {
 
 /// Describes a replacement in progress, a wrong number of voters, or a voter that is not ready.
 fn missing(facts: &Facts, inputs: &Inputs) -> Option<Explanation> {
-    let (voters, wanted) = (facts.voters.len(), inputs.desired.replicas);
+    let voters = facts.voters.len();
+    let wanted = inputs.desired.replicas;
     let counted = format!("The cluster has {voters} voters, and the spec requests {wanted}.");
     if let Some(operation) = &inputs.record.operation
         && let OperationKind::Replace(replace) = &operation.kind
@@ -277,7 +278,8 @@ fn failing(inputs: &Inputs) -> Option<Explanation> {
     if let Some(said) = overdue_stop(inputs) {
         return Some(said);
     }
-    let (why, step) = (inputs.failure?, inputs.plan.step.as_ref()?);
+    let why = inputs.failure?;
+    let step = inputs.plan.step.as_ref()?;
     let mut before = inputs.failed.iter();
     let repeated = before.any(|failed| failed.step == *step);
     let why = why.trim_end_matches('.');

@@ -68,7 +68,8 @@ impl Model {
                 .map(|facts| facts.subject.clone())
                 .collect::<BTreeSet<_>>()
         };
-        let (current, next) = (name(&self.current), name(&self.next));
+        let current = name(&self.current);
+        let next = name(&self.next);
         match trust {
             Trust::Current => current,
             Trust::Both => current.union(&next).cloned().collect(),

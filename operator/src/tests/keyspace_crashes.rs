@@ -227,7 +227,8 @@ struct Operator<'a> {
 
 impl Host for Operator<'_> {
     async fn observe(&mut self, keyspace: &mut KvKeyspace) -> Result<Observed, Error> {
-        let (world, mut observed) = (self.world.borrow(), Observed::default());
+        let world = self.world.borrow();
+        let mut observed = Observed::default();
         for (name, store) in &world.stores {
             let mut home = cluster(0, None);
             if let Home::Found(found) = &mut home {
@@ -260,7 +261,8 @@ impl Host for Operator<'_> {
                     Link(world, name).change(request.generation, |_| None).await
                 }
                 Call::Move { from, to, order } => {
-                    let (source, target) = (&mut Link(world, from), &mut Link(world, to));
+                    let source = &mut Link(world, from);
+                    let target = &mut Link(world, to);
                     match (Mover {
                         order,
                         source,
@@ -299,7 +301,8 @@ fn run(world: &mut World, writes: usize) -> bool {
         let Some(resource) = world.resource.clone() else {
             break;
         };
-        let (shared, home) = (RefCell::new(world.clone()), String::new());
+        let shared = RefCell::new(world.clone());
+        let home = String::new();
         let pass = reconcile(
             &mut Operator {
                 world: &shared,

@@ -114,7 +114,8 @@ fn reasons(plan: &Plan) -> Vec<Reason> {
 
 #[test]
 fn up_to_date_keyspace_plans_no_step_and_keeps_its_status() {
-    let (keyspace, observed) = (stored_with(json!({})), serving());
+    let keyspace = stored_with(json!({}));
+    let observed = serving();
     let plan = plan(&keyspace, &observed);
     assert_eq!(plan, Plan::default());
     let (status, _) = status(&keyspace, &observed, &plan, UnixMs(0));
@@ -196,7 +197,8 @@ fn invalid_keyspace_spec_reports_the_field_and_changes_nothing() {
             "clientSecrets[0].name:",
         ),
     ] {
-        let (keyspace, observed) = (stored_with(json!({"spec": spec})), serving());
+        let keyspace = stored_with(json!({"spec": spec}));
+        let observed = serving();
         let plan = plan(&keyspace, &observed);
         assert_eq!(plan.steps, [], "{field}");
         let message = &plan.problems[0].message;
@@ -331,7 +333,8 @@ fn keyspace_without_status_creates_no_duplicate_partition() {
 
 #[test]
 fn routing_table_is_committed_only_after_all_partitions_prepared_it() {
-    let (mut main, mut events) = (row("main", 0), row("events", 0));
+    let mut main = row("main", 0);
+    let mut events = row("events", 0);
     let mut wanted = main.routes.clone().unwrap().partitions;
     wanted[1].prefixes.push("events/".into());
     let change = |stored: [Option<&pb::Keyspace>; 2]| routing::route_change(&wanted, &stored, 1);
@@ -378,7 +381,8 @@ fn a_keyspace_that_rejects_writes_is_not_ready() {
         full_reason: "it has reached its quota".to_owned(),
         ..row("main", 512 << 20)
     };
-    let (mut keyspace, mut observed) = (stored_with(json!({})), serving());
+    let mut keyspace = stored_with(json!({}));
+    let mut observed = serving();
     observed
         .homes
         .insert("pool-a".to_owned(), cluster(1, Some(full)));
@@ -394,10 +398,8 @@ fn a_keyspace_that_rejects_writes_is_not_ready() {
 
 #[test]
 fn partition_move_rejects_a_terminating_target_and_warns_if_it_has_no_backup() {
-    let (mut keyspace, mut observed) = (
-        stored_with(json!({})),
-        with_first(|it| it.archived = Some(1)),
-    );
+    let mut keyspace = stored_with(json!({}));
+    let mut observed = with_first(|it| it.archived = Some(1));
     "pool-c".clone_into(&mut keyspace.spec.partitions[0].cluster);
     assert_eq!(warnings(&keyspace, &observed)[0].0, "NoBackup");
     change(&mut observed, "pool-c", |it| it.is_deleting = true);
@@ -420,7 +422,8 @@ fn move_waits_until_client_credentials_work_in_the_target() {
         credentials("own", &["own", "pool"]),
         credentials("pool", &["own"]),
     ] {
-        let (mut keyspace, mut observed) = (moving(&serving()).0, serving());
+        let mut keyspace = moving(&serving()).0;
+        let mut observed = serving();
         keyspace.status.as_mut().unwrap().credentials = before;
         observed.credentials = credentials("pool", &["own", "pool"]);
         assert_eq!(pass(&mut keyspace, &observed), (vec![], Reason::Moving));
@@ -445,14 +448,16 @@ fn keyspace_status_ranks_an_unreachable_cluster_above_a_hibernated_one() {
         pass(&mut stored_with(json!({})), &observed).1,
         Reason::Unreachable
     );
-    let (mut keyspace, mut observed) = (moving(&serving()).0, serving());
+    let mut keyspace = moving(&serving()).0;
+    let mut observed = serving();
     change(&mut observed, "pool-c", hibernate);
     assert_eq!(pass(&mut keyspace, &observed).1, Reason::Unreachable);
 }
 
 #[test]
 fn old_cluster_keeps_moved_partition_if_new_cluster_has_older_data() {
-    let (mut observed, (mut keyspace, id)) = (serving(), moving(&serving()));
+    let mut observed = serving();
+    let (mut keyspace, id) = moving(&serving());
     put(&mut observed, "pool-a", pb::Stage::Moved, id);
     put(&mut observed, "pool-c", pb::Stage::Active, id);
     pass(&mut keyspace, &observed);
@@ -469,7 +474,8 @@ fn old_cluster_keeps_moved_partition_if_new_cluster_has_older_data() {
 
 #[test]
 fn only_obsolete_client_certificates_are_revoked() {
-    let (stored, current) = (row("main", 0), stored_with(json!({})));
+    let stored = row("main", 0);
+    let current = stored_with(json!({}));
     let rotated = stored_with(json!({"spec": {"credentialsRevision": 2}}));
     let successor = stored_with(json!({"metadata": {"uid": "other"}}));
     let clients = |stored, resource, orphan| {

@@ -440,7 +440,8 @@ fn manifest_secrets_are_selected_by_name_and_namespace() {
         let secrets = crate::manifest::secrets(&text, &cluster, [&"r".to_owned()])?;
         Ok::<_, String>(secrets["r"].string_data.clone().unwrap()["password"].clone())
     };
-    let (ours, other) = (("name: r", "ours"), ("name: r, namespace: dev", "theirs"));
+    let ours = ("name: r", "ours");
+    let other = ("name: r, namespace: dev", "theirs");
     let unreadable = ("name: unrelated", "5432");
     assert_eq!(read(&[ours, other, unreadable]).unwrap(), "ours");
     assert!(read(&[ours, ours]).unwrap_err().contains("keep one"));
@@ -462,7 +463,8 @@ fn checked(text: &str) -> Result<crate::Checked, String> {
 fn check_accepts_the_manifest_forms_that_kubectl_accepts() {
     let json = |namespace: &str| {
         let metadata = serde_json::json!({"name": "a", "namespace": namespace});
-        let (version, spec) = ("quorate.dev/v1alpha1", serde_json::json!({}));
+        let version = "quorate.dev/v1alpha1";
+        let spec = serde_json::json!({});
         let cluster = serde_json::json!({
             "apiVersion": version, "kind": "KvCluster", "metadata": metadata, "spec": spec,
         });

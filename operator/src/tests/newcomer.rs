@@ -78,8 +78,10 @@ fn show(before: &KvClusterStatus, after: &KvClusterStatus) -> String {
             false => "True",
         };
         if condition.status != good {
-            let (type_, status) = (&condition.type_, &condition.status);
-            let (reason, message) = (&condition.reason, &condition.message);
+            let type_ = &condition.type_;
+            let status = &condition.status;
+            let reason = &condition.reason;
+            let message = &condition.message;
             let _ = writeln!(out, "{type_}={status} {reason}: {message}");
         }
     }

@@ -97,7 +97,8 @@ fn show(step: &Step) -> String {
 fn show_latch(latch: &Latch) -> String {
     match latch {
         Latch::Identity { bootstrap, .. } => {
-            let (slot, member) = (bootstrap.slot, bootstrap.member);
+            let slot = bootstrap.slot;
+            let member = bootstrap.member;
             format!("latch identity slot={slot} member={member}")
         }
         Latch::Adopting { cluster_uuid } => format!("latch adopting {cluster_uuid}"),
@@ -116,7 +117,8 @@ fn show_latch(latch: &Latch) -> String {
 }
 
 fn show_recovery(recovery: &Recovery) -> String {
-    let (slot, epoch) = (recovery.slot, recovery.new_epoch);
+    let slot = recovery.slot;
+    let epoch = recovery.new_epoch;
     let mut text = format!(
         "write-recovery slot={slot} member={} epoch={epoch} last={}",
         recovery.member, recovery.last_index
@@ -137,7 +139,8 @@ fn show_intent(operation: &Operation) -> String {
         let _ = write!(text, " to {size} slots={}", expand.slots);
     }
     if let Some(newcomer) = operation.newcomer() {
-        let (member, life) = (newcomer.member, newcomer.incarnation);
+        let member = newcomer.member;
+        let life = newcomer.incarnation;
         let _ = write!(text, " new={member} life={life}");
         if let Some(directory) = &newcomer.directory {
             let _ = write!(text, " directory={directory}");
@@ -349,7 +352,8 @@ impl Runner for Script {
     type Command = Command;
 
     fn run(&mut self, command: &Command, _: &Context) -> Result<String, Box<dyn Error>> {
-        let (name, args) = (command.name.as_str(), Args::of(command));
+        let name = command.name.as_str();
+        let args = Args::of(command);
         if let Some(printed) = self.plan(name, &args)? {
             return Ok(printed);
         }

@@ -13,7 +13,8 @@ pub(super) fn check(spec: &KvClusterSpec, found: &mut Findings) {
         let problem = "is required when auth is enabled; name a Secret with the key `password`";
         found.refuse("spec.auth.rootSecretName", problem);
     }
-    let (users, roles) = (auth.users.iter().flatten(), auth.roles.iter().flatten());
+    let users = auth.users.iter().flatten();
+    let roles = auth.roles.iter().flatten();
     names("users", users.clone().map(|user| &*user.name), found);
     let declared = names("roles", roles.clone().map(|role| &*role.name), found);
     for (index, user) in users.enumerate() {

@@ -36,8 +36,10 @@ fn is_word(text: &str) -> bool {
 pub(super) fn check_labels(spec: &KvClusterSpec, found: &mut Findings) {
     const WORD: &str = "use at most 63 letters, digits, `-`, `_` and `.`, and begin and end with a \
                         letter or digit";
-    let (pod, nodes) = (&spec.pod_metadata, &spec.scheduling.node_selector);
-    let (service, storage) = (&spec.service, &spec.storage);
+    let pod = &spec.pod_metadata;
+    let nodes = &spec.scheduling.node_selector;
+    let service = &spec.service;
+    let storage = &spec.storage;
     for (path, map, are_labels, has_reserved) in [
         ("spec.podMetadata.labels", &pod.labels, true, true),
         (
@@ -86,7 +88,8 @@ pub(super) fn check_labels(spec: &KvClusterSpec, found: &mut Findings) {
 
 /// Rejects a request above its limit, and a memory limit in millibytes.
 pub(super) fn check_resources(spec: &KvClusterSpec, found: &mut Findings) {
-    let (requests, limits) = (&spec.resources.requests, &spec.resources.limits);
+    let requests = &spec.resources.requests;
+    let limits = &spec.resources.limits;
     let is_tiny = |text: &str| amount(text).is_some_and(|it| it > 0 && Some(it) < amount("1Mi"));
     for (field, map) in [("limits", limits), ("requests", requests)] {
         let memory = map.as_ref().and_then(|map| map.get("memory"));
@@ -140,7 +143,8 @@ pub(super) fn check_image(image: &ImageSpec, found: &mut Findings) {
 pub(super) fn check_volumes(spec: &KvClusterSpec, found: &mut Findings) {
     let mut names = BTreeSet::from(RESERVED_VOLUMES);
     for (index, extra) in spec.extra_volumes.iter().enumerate() {
-        let (path, name) = (format!("spec.extraVolumes[{index}]"), &extra.volume.name);
+        let path = format!("spec.extraVolumes[{index}]");
+        let name = &extra.volume.name;
         if !names.insert(name) {
             let problem = format!("the pod already has a volume `{name}`; choose another name");
             found.refuse(format!("{path}.volume.name"), problem);

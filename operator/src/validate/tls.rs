@@ -71,7 +71,8 @@ pub(super) fn check_certificates(resource: &KvCluster, record: &Record, found: &
 const TLS_REFERENCES: [&str; 3] = ["issuerRef", "secretName", "caSecretName"];
 
 pub(super) fn check_security(spec: &KvClusterSpec, found: &mut Findings) {
-    let (peer, client) = (&spec.tls.peer, &spec.tls.client);
+    let peer = &spec.tls.peer;
+    let client = &spec.tls.client;
     let peer_has = [
         peer.issuer_ref.is_some(),
         peer.secret_name.is_some(),
@@ -116,7 +117,8 @@ pub(super) fn check_security(spec: &KvClusterSpec, found: &mut Findings) {
 }
 
 pub(super) fn check_extra_names(spec: &KvClusterSpec, found: &mut Findings) {
-    let (path, client) = ("spec.tls.client.extraNames", &spec.tls.client);
+    let path = "spec.tls.client.extraNames";
+    let client = &spec.tls.client;
     if client.extra_names.is_empty() {
         return;
     }
@@ -140,7 +142,8 @@ pub(super) fn check_extra_names(spec: &KvClusterSpec, found: &mut Findings) {
 
 /// Requires authentication with a shared client CA, which lets in every tenant's certificate.
 pub(super) fn check_shared_authority(name: &str, spec: &KvClusterSpec, found: &mut Findings) {
-    let (path, client) = ("spec.tls.client.authoritySecretName", &spec.tls.client);
+    let path = "spec.tls.client.authoritySecretName";
+    let client = &spec.tls.client;
     let Some(shared) = &client.authority_secret_name else {
         return;
     };

@@ -89,7 +89,8 @@ impl World<'_> {
         if host.running.is_none() {
             return Ok(());
         }
-        let (life, durable) = (host.life, host.store.durable());
+        let life = host.life;
+        let durable = host.store.durable();
         let transfer = Transfer {
             from,
             to: wanted.to,

@@ -58,7 +58,8 @@ impl World<'_> {
         if self.tape.chance(self.options.reads) {
             let read = ReadId(self.next_read);
             self.next_read += 1;
-            let (due, sequence) = (self.checks.floor, self.sequence);
+            let due = self.checks.floor;
+            let sequence = self.sequence;
             self.with_now(member, |running| {
                 let leads = running.node.role() == RoleKind::Leader;
                 let led = leads.then(|| running.node.term());
@@ -132,7 +133,8 @@ impl World<'_> {
         for member in members {
             let choice = self.tape.below(4);
             self.with_now(*member, |running| {
-                let (node, out) = (&mut running.node, &mut running.out);
+                let node = &mut running.node;
+                let out = &mut running.out;
                 let leader = node.leader().filter(|_| choice > 0);
                 if leader.is_some_and(|it| node.forget_leader(it, out)) && choice == 1 {
                     node.campaign(out);

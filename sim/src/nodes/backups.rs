@@ -58,7 +58,8 @@ struct Seen {
 impl Backups {
     /// Enables continuous backup in every machine's node configuration.
     pub fn start(world: &Arc<World>) -> Arc<Self> {
-        let (options, mut tape) = (&world.options, Tape::new(world.random()));
+        let options = &world.options;
+        let mut tape = Tape::new(world.random());
         let mut one_of = |values: &[u64]| *tape.pick(values).expect("there are values");
         let key = format!("{:064x}", options.seed);
         let keys = quorate_backup::Keys::parse(key.as_bytes())
@@ -157,7 +158,8 @@ impl Backups {
 
     /// Checks the archive's listing against what the members report, and against earlier listings.
     fn audit(&self, world: &World, tape: &mut Tape) {
-        let (mut seen, mut was_short) = (Vec::new(), false);
+        let mut seen = Vec::new();
+        let mut was_short = false;
         while world.pause(tape, 1500) {
             let reports = Vec::from_iter(world.machines.iter().filter_map(|it| it.backup_report()));
             let copy = self.archive(&self.bucket.freeze());
@@ -231,7 +233,8 @@ impl Backups {
         let Some(gap) = &report.gap else {
             return Ok(());
         };
-        let (options, folders) = (&world.options, self.bucket.folders());
+        let options = &world.options;
+        let folders = self.bucket.folders();
         let is_harmed =
             options.damage + options.data_loss + options.disk_errors + options.full_disks > 0;
         // A gap is legitimate if several leaders have started the first backup concurrently.
@@ -248,7 +251,8 @@ impl Backups {
 
     /// Runs a standby, whose machine loses power now and then.
     fn follow(&self, world: &World, tape: &mut Tape) {
-        let (disk, archive) = (SimDisk::new(tape.next_u64()), self.archive(&self.bucket));
+        let disk = SimDisk::new(tape.next_u64());
+        let archive = self.archive(&self.bucket);
         let to = destination(&disk, tape);
         let mut standby = Standby::new(to.clone(), URL.to_owned(), None);
         let revision = |standby: &Standby| standby.restored().map(|it| it.point.revision);
@@ -281,14 +285,13 @@ impl Backups {
     /// Heals the bucket, waits for the archive to catch up, and restores it.
     pub fn check(&self, world: &World) -> Result<(), Violation> {
         self.bucket.heal();
-        let (tape, members) = (&mut Tape::new(world.random()), world.members());
+        let tape = &mut Tape::new(world.random());
+        let members = world.members();
         let (_, machine) = tape.pick(&members).expect("the cluster has members");
         let last = copy_from(world, machine).cast_unsigned();
         await_backup(world, machine)?;
-        let (copy, mut copies) = (
-            self.archive(&self.bucket.freeze()),
-            self.copies.lock().clone(),
-        );
+        let copy = self.archive(&self.bucket.freeze());
+        let mut copies = self.copies.lock().clone();
         copy_from(world, machine);
         let (mut standby, to) = self.standby.lock().take().expect("its thread has ended");
         catch_up(&mut standby, &to, &copy).map_err(failed("the standby's last poll"))?;
@@ -325,14 +328,10 @@ impl Backups {
         old: &Machine,
         tape: &mut Tape,
     ) -> Result<(), Violation> {
-        let (bucket, machine) = (
-            self.bucket.freeze(),
-            old.fork(SimDisk::new(0), tape.next_u64()),
-        );
-        let (archive, store) = (
-            self.archive(&bucket),
-            old.program.lock().clone().and_then(|it| it.store),
-        );
+        let bucket = self.bucket.freeze();
+        let machine = old.fork(SimDisk::new(0), tape.next_u64());
+        let archive = self.archive(&bucket);
+        let store = old.program.lock().clone().and_then(|it| it.store);
         let list = || {
             let folders = bucket.children().expect("a copy never fails").into_iter();
             Vec::from_iter(
@@ -363,7 +362,8 @@ impl Backups {
         let report = machine.backup_report();
         machine.kill();
         ran?;
-        let (after, to) = (list(), destination(&SimDisk::new(0), tape));
+        let after = list();
+        let to = destination(&SimDisk::new(0), tape);
         let restored = restore(&archive, &Selector::default(), &to, &mut |_, _| Ok(()));
         let is_safe = before
             .iter()
@@ -427,10 +427,8 @@ fn catch_up(standby: &mut Standby, to: &Destination, archive: &Archive) -> Resul
     let Err(error) = standby.catch_up(archive, &mut |_, _| Ok(())) else {
         return Ok(());
     };
-    let (catalog, own) = (
-        Catalog::read(archive)?,
-        standby.restored().and_then(|it| it.timeline),
-    );
+    let catalog = Catalog::read(archive)?;
+    let own = standby.restored().and_then(|it| it.timeline);
     let is_linked =
         |other: &Timeline| Some(other.name) == own || other.origin.and_then(|it| it.parent) == own;
     if catalog.timelines.iter().any(is_linked) || !error.to_string().contains("--timeline") {
@@ -467,10 +465,8 @@ fn check_restores(world: &World, archive: &Archive, tape: &mut Tape) -> Result<(
                 .has_true_times()
                 .then(|| Target::Time(tape.between(from.unix_ms, to.unix_ms)));
             for target in [revision].into_iter().chain(time) {
-                let (into, timeline) = (
-                    destination(&SimDisk::new(0), tape),
-                    Some(timeline.name.to_string()),
-                );
+                let into = destination(&SimDisk::new(0), tape);
+                let timeline = Some(timeline.name.to_string());
                 let restored = restore(
                     archive,
                     &Selector {

@@ -106,7 +106,8 @@ impl SimBucket {
         if pause_ms > 0 {
             sleep_ms(pause_ms);
         }
-        let (mut state, now_ms) = (self.state.lock(), self.now_ms());
+        let mut state = self.state.lock();
+        let now_ms = self.now_ms();
         let due = Vec::from_iter(state.late.extract_if(.., |(at_ms, ..)| *at_ms <= now_ms));
         due.into_iter()
             .for_each(|(at_ms, name, content)| state.apply(name, content, at_ms));
@@ -119,8 +120,10 @@ impl SimBucket {
         read: impl FnOnce(&State) -> Result<T, BucketError>,
     ) -> Result<T, BucketError> {
         self.travel();
-        let (mut state, now_ms) = (self.state.lock(), self.now_ms());
-        let (failures, is_down) = (state.failures, state.is_down);
+        let mut state = self.state.lock();
+        let now_ms = self.now_ms();
+        let failures = state.failures;
+        let is_down = state.is_down;
         if !is_down && !state.tape.chance(failures) {
             changes
                 .into_iter()

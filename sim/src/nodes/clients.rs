@@ -51,7 +51,8 @@ fn run(world: &World, number: u64, tape: &mut Tape) {
     let options = &world.options;
     // The client's last view of the keys, which it uses for conditional writes.
     let mut seen = Keys::new();
-    let (mut machine, mut intent) = (world.any_machine(tape), tape.next_u64());
+    let mut machine = world.any_machine(tape);
+    let mut intent = tape.next_u64();
     // Values are large until all clients together have filled a sixteenth of a disk.
     let mut room = (options.disk_mib << 20) / 16 / options.clients;
     for count in 0.. {
@@ -99,9 +100,11 @@ fn move_leaders(world: &World, tape: &mut Tape) {
 /// Asks a member whether it can stop without breaking the quorum. A leader must not count voters
 /// that have been down since before its term began.
 fn ask_to_stop(world: &World, machine: &Machine, tape: &mut Tape) -> Option<()> {
-    let (before, since_ns) = (machine.status(), world.threads.now_ns());
+    let before = machine.status();
+    let since_ns = world.threads.now_ns();
     world.pause(tape, 500);
-    let (before, now) = (before?, machine.status()?);
+    let before = before?;
+    let now = machine.status()?;
     let id = now.member_id;
     let verdict = machine.ask(move |client| async move {
         client.call(Terms::default()).can_stop(id).await.ok()
@@ -160,7 +163,8 @@ pub fn call(world: &World, machine: &Machine, request: Request) -> Answer {
     if machine.status().is_none() {
         return Answer::Refused("connection refused".to_owned());
     }
-    let (began_ns, sent) = (world.threads.now_ns(), request.clone());
+    let began_ns = world.threads.now_ns();
+    let sent = request.clone();
     let caller = machine.caller.lock().clone();
     let answer = machine.serve(|service| async move {
         let client = service.client(caller);

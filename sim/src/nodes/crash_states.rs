@@ -78,7 +78,8 @@ fn recover(world: &World, machine: &Arc<Machine>, promised: u64, tape: &mut Tape
     super::faults::check_damage(world, machine);
     if let Some(status) = machine.status() {
         let has_left = matches!(status.phase, Phase::Removed | Phase::Fenced);
-        let (name, last) = (&machine.name, status.last);
+        let name = &machine.name;
+        let last = status.last;
         let is_kept = last >= promised || has_left;
         world.observer.ensure(is_kept, "nothing-lost", || {
             format!("{name} had synced entry {promised}, but recovers only {last} entries")

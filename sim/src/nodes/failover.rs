@@ -26,7 +26,8 @@ pub fn flap(world: &World, tape: &mut Tape) {
         world.summary.lock().faults += 1;
         let leader = leader(world).filter(|_| tape.chance(700));
         let victim = leader.unwrap_or_else(|| Arc::clone(world.any_machine(tape)));
-        let (side, rejects) = (tape.below(1 << world.machines.len()), tape.chance(600));
+        let side = tape.below(1 << world.machines.len());
+        let rejects = tape.chance(600);
         // Never cut a machine off from itself.
         let side = side & !(1 << victim.number);
         let is_inside = |machine: &&Arc<Machine>| (side >> machine.number) & 1 == 1;

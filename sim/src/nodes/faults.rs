@@ -212,14 +212,16 @@ fn blackouts(world: &World, tape: &mut Tape) {
 }
 
 fn on_network(world: &World, tape: &mut Tape) {
-    let (network, machines) = (&world.network, &world.machines);
+    let network = &world.network;
+    let machines = &world.machines;
     while world.pause(tape, world.options.cuts_ms) {
         world.summary.lock().faults += 1;
         network.heal();
         // Split the machines into two sides, in one direction or both, or cut random links.
         let side = tape.below(1 << machines.len());
         let is_inside = |machine: &Machine| (side >> machine.number) & 1 == 1;
-        let (shape, mut cuts) = (tape.below(10), String::new());
+        let shape = tape.below(10);
+        let mut cuts = String::new();
         for from in machines {
             for to in machines.iter().filter(|to| to.number != from.number) {
                 let is_cut = match shape {

@@ -54,7 +54,8 @@ impl Watched {
         for (&revision, after) in revisions.range(from.max(2)..until.max(2)) {
             let before = &revisions[&(revision - 1)];
             for key in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
-                let (before, after) = (before.get(key), after.get(key));
+                let before = before.get(key);
+                let after = after.get(key);
                 let is_filtered = if after.is_some() {
                     self.no_put
                 } else {
@@ -62,8 +63,8 @@ impl Watched {
                 };
                 if before != after && !is_filtered && self.key.as_ref().is_none_or(|own| own == key)
                 {
-                    let (before, after) =
-                        (before.filter(|_| self.prev_kv).cloned(), after.cloned());
+                    let before = before.filter(|_| self.prev_kv).cloned();
+                    let after = after.cloned();
                     changes.push(Change {
                         revision,
                         key: key.clone(),
@@ -85,7 +86,8 @@ pub fn judge(
     compactions: &BTreeSet<i64>,
 ) -> Result<(), Violation> {
     for (at, heard) in watched.heard.iter().enumerate() {
-        let (from, until) = (watched.next_after(at), watched.next_after(at + 1));
+        let from = watched.next_after(at);
+        let until = watched.next_after(at + 1);
         let story = || {
             format!(
                 "a watcher of {:?} whose next revision is {from} receives {heard:?}",

@@ -307,7 +307,8 @@ fn is_in_order(calls: &[Call], places: &BTreeMap<usize, i64>) -> Result<(), Viol
         .filter(|at| is_ordered(&calls[*at]) && calls[*at].answer.is_success())
         .collect();
     by_end.sort_by_key(|at| calls[*at].ended_ns);
-    let (mut ended, mut floor) = (by_end.into_iter().peekable(), (0, None));
+    let mut ended = by_end.into_iter().peekable();
+    let mut floor = (0, None);
     for number in by_beginning {
         let call = &calls[number];
         while let Some(before) = ended.next_if(|before| calls[*before].ended_ns < call.began_ns) {
@@ -377,7 +378,8 @@ mod tests {
     }
 
     fn put(times: (u64, u64), value: &str, answer: Answer) -> Call {
-        let (keys, value) = (vec!["k".to_owned()], value.to_owned());
+        let keys = vec!["k".to_owned()];
+        let value = value.to_owned();
         call(
             times,
             Request::Put {
@@ -440,7 +442,9 @@ mod tests {
     #[test]
     fn write_applied_despite_failed_compare_is_detected() {
         for (modified, property) in [(2, "nothing"), (0, "proposal-fate")] {
-            let (mut calls, key, value) = (calls(), "k".to_owned(), "b".to_owned());
+            let mut calls = calls();
+            let key = "k".to_owned();
+            let value = "b".to_owned();
             calls[2].request = Request::Swap {
                 key,
                 modified,

@@ -23,7 +23,8 @@ pub fn run(world: &World, tape: &mut Tape) {
 }
 
 fn hold(world: &World, tape: &mut Tape) -> Option<()> {
-    let (mut machine, mut asked_ms) = (world.any_machine(tape), world.now_ms());
+    let mut machine = world.any_machine(tape);
+    let mut asked_ms = world.now_ms();
     let ttl = one_of(tape, &[0, 3, 6]);
     let (_, id, ttl) = machine.ask(move |client| async move {
         client
@@ -68,14 +69,13 @@ fn hold(world: &World, tape: &mut Tape) -> Option<()> {
 
 /// Puts a key with the lease, and tells the checker that it may be deleted. Returns the revision.
 pub fn attach(world: &World, lease: LeaseId, tape: &mut Tape) -> Option<i64> {
-    let (key, value) = (format!("{PREFIX}{lease}"), "leased+0".to_owned());
-    let (began_ns, leased) = (
-        world.threads.now_ns(),
-        Put {
-            lease,
-            ..put(key.clone(), &value)
-        },
-    );
+    let key = format!("{PREFIX}{lease}");
+    let value = "leased+0".to_owned();
+    let began_ns = world.threads.now_ns();
+    let leased = Put {
+        lease,
+        ..put(key.clone(), &value)
+    };
     let machine = world.any_machine(tape);
     let (answer, revision) = match machine
         .ask(|client| async move { client.call(Terms::default()).put(leased).await })

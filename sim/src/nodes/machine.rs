@@ -197,7 +197,8 @@ impl Machine {
         let process = self.threads.new_process(&self.name);
         let mut state = self.state.lock();
         (state.process, state.has_stalled) = (Some(process), false);
-        let (seed, errors) = (state.tape.next_u64(), self.disk.faults_done());
+        let seed = state.tape.next_u64();
+        let errors = self.disk.faults_done();
         drop(state);
         self.note("starts");
         self.clock.jump_ms.store(0, Ordering::Relaxed);
@@ -220,7 +221,8 @@ impl Machine {
         process: Process,
         seed: u64,
     ) -> Result<(), LifecycleError> {
-        let (config, metrics) = (&program.config, Arc::new(Metrics::default()));
+        let config = &program.config;
+        let metrics = Arc::new(Metrics::default());
         let clock: Arc<dyn Clock> = self.clock.clone();
         let machine = Arc::clone(self);
         let disk = Arc::new(Device { machine, process });
@@ -337,7 +339,8 @@ impl Machine {
         let Err(error) = ended else {
             return self.note("has stopped");
         };
-        let (reason, is_refusal) = (error.to_string(), error.is_refusal());
+        let reason = error.to_string();
+        let is_refusal = error.is_refusal();
         self.note(&format!("has exited: {reason}"));
         // A new member may exit if it has no disk space for its files.
         let is_new = self.disk.durable("history/MANIFEST").is_none();
@@ -384,7 +387,8 @@ impl Machine {
 
     pub fn end(&self) {
         let mut state = self.state.lock();
-        let (process, node) = (state.process.take(), state.node.take());
+        let process = state.process.take();
+        let node = state.node.take();
         state.ended_ns = self.threads.now_ns();
         drop(state);
         // Stop the disk first, so that cleanup code in the killed threads cannot change it.

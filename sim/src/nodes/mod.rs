@@ -243,7 +243,8 @@ fn run_drills(world: &Arc<World>, backups: Option<&Backups>) -> Result<(), Viola
 
 /// Checks the recorded calls and watch responses against the revisions, and sums up the run.
 fn judge(world: &World) -> Result<Summary, Violation> {
-    let (calls, revisions) = (world.calls.lock(), world.revisions.lock());
+    let calls = world.calls.lock();
+    let revisions = world.revisions.lock();
     history::judge(&calls, &revisions)?;
     let watched = world.watched.lock();
     watched

@@ -274,7 +274,8 @@ impl SimNetwork {
 
     /// Returns the bytes as they arrive, possibly with a flipped bit.
     fn carry(&self, bytes: &[u8]) -> Vec<u8> {
-        let (mut state, mut bytes) = (self.state.lock(), bytes.to_vec());
+        let mut state = self.state.lock();
+        let mut bytes = bytes.to_vec();
         if state.corrupts && state.tape.chance(20) {
             let bit = state.tape.below(8 * bytes.len() as u64) as usize;
             bytes[bit / 8] ^= 1 << (bit % 8);
@@ -324,7 +325,8 @@ impl Network for Interface {
     }
 
     fn connect(&self, to: SocketAddr, timeout: Duration) -> io::Result<Arc<dyn Socket>> {
-        let (network, machine) = (&self.network, self.machine);
+        let network = &self.network;
+        let machine = self.machine;
         if !network.reaches(machine, to.ip()) || !network.reaches(to.ip(), machine) {
             sleep(timeout);
             return Err(ErrorKind::TimedOut.into());
@@ -387,10 +389,8 @@ impl End {
     /// Returns whether data from the other end arrives here, and whether data from here arrives
     /// there.
     fn reach(&self) -> (bool, bool) {
-        let (here, there) = (
-            self.connection.machines[self.side],
-            self.connection.machines[1 - self.side],
-        );
+        let here = self.connection.machines[self.side];
+        let there = self.connection.machines[1 - self.side];
         let network = &self.network;
         (network.reaches(there, here), network.reaches(here, there))
     }

@@ -38,7 +38,8 @@ pub fn caller(name: &str) -> Caller {
 
 /// Enables auth. Returns false if the faults have ended first.
 pub fn enable(world: &World, tape: &mut Tape) -> bool {
-    let (user, role) = (ROOT.to_owned(), ROOT.to_owned());
+    let user = ROOT.to_owned();
+    let role = ROOT.to_owned();
     let add = AuthOp::AddUser {
         user: user.clone(),
         hash: None,
@@ -80,7 +81,8 @@ fn change(world: &World, tape: &mut Tape, op: AuthOp) -> Option<()> {
 /// Grants and revokes a permission, and checks that it is denied afterward. The user, its role and
 /// its key all have the given name.
 fn grant_and_revoke(world: &World, tape: &mut Tape, name: &str) -> Option<()> {
-    let (user, role) = (|| name.to_owned(), || name.to_owned());
+    let user = || name.to_owned();
+    let role = || name.to_owned();
     let interval = Interval::Key(name.to_owned().into());
     let permit = |reads| AuthOp::Permit {
         role: role(),
@@ -135,10 +137,8 @@ fn grant_and_revoke(world: &World, tape: &mut Tape, name: &str) -> Option<()> {
     let revocation = tape.pick(&revocations)?.clone();
     change(world, tape, revocation.clone())?;
     for _ in 0..3 {
-        let (machine, kind) = (
-            world.any_machine(tape),
-            one_of(tape, &[Attempt::Read, Attempt::ReadInTxn, Attempt::Delete]),
-        );
+        let machine = world.any_machine(tape);
+        let kind = one_of(tape, &[Attempt::Read, Attempt::ReadInTxn, Attempt::Delete]);
         let is_served = attempt(machine, &proof, kind, &interval);
         world.observer.ensure(!is_served, "revoked-is-denied", || {
             format!(
@@ -159,7 +159,8 @@ fn log_in(machine: &Machine, user: String) -> Option<String> {
 
 /// Sends a request that needs read permission, and returns whether it was served.
 fn attempt(machine: &Machine, proof: &Proof, kind: Attempt, interval: &Interval) -> bool {
-    let (proof, interval) = (proof.clone(), interval.clone());
+    let proof = proof.clone();
+    let interval = interval.clone();
     let served: Option<Result<(), Status>> = machine.serve(move |service| async move {
         let client = match proof {
             Proof::Certificate(name) => service.client(caller(&name)),
@@ -170,10 +171,8 @@ fn attempt(machine: &Machine, proof: &Proof, kind: Attempt, interval: &Interval)
                     .await
             }
         };
-        let (call, read) = (
-            client.call(Terms::default()),
-            RangeRequest::new(interval.clone()),
-        );
+        let call = client.call(Terms::default());
+        let read = RangeRequest::new(interval.clone());
         match kind {
             Attempt::Read => call.range(read, |_, _| ()).await,
             Attempt::ReadInTxn => {

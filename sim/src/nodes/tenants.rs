@@ -52,7 +52,8 @@ struct Tenant<'a> {
 
 impl Tenant<'_> {
     fn run(&self, tape: &mut Tape) {
-        let (mut created, mut count) = (None, 0);
+        let mut created = None;
+        let mut count = 0;
         while self.world.pause(tape, 300) {
             let Some(since) = created else {
                 created = self.save(Serving::Active, tape);
@@ -159,10 +160,8 @@ impl Tenant<'_> {
     /// Generates a random request. Reads are linearizable, because a member that has not yet
     /// applied `auth enable` serves serializable reads to every client.
     fn draw(&self, count: u64, tape: &mut Tape) -> Request {
-        let (key, value) = (
-            one_of(tape, &KEYS).to_owned(),
-            format!("{}-{count}+0", self.name),
-        );
+        let key = one_of(tape, &KEYS).to_owned();
+        let value = format!("{}-{count}+0", self.name);
         let newest = self.world.revisions.lock().len() as u64;
         let at = (tape.below(newest + 1) * u64::from(tape.chance(300))).cast_signed();
         match tape.below(8) {
@@ -185,7 +184,8 @@ impl Tenant<'_> {
 
     /// Sends a tenant's request and records it. `since` is the keyspace's creation revision.
     fn request(&self, machine: &Machine, request: Request, since: i64) -> Answer {
-        let (began_ns, sent) = (self.world.threads.now_ns(), request.clone());
+        let began_ns = self.world.threads.now_ns();
+        let sent = request.clone();
         let answer = match self.ask(machine, |client| async move { answer(&client, sent).await }) {
             Some(answer) => answer.unwrap_or_else(|error| failure(&error)),
             None => Answer::Unknown("no response".to_owned()),
@@ -302,8 +302,10 @@ impl Tenant<'_> {
             prev_kv: tape.chance(500),
             ..Watched::default()
         };
-        let (ms, seed) = (tape.below(5000), tape.next_u64());
-        let (machine, name) = (Arc::clone(machine), Some(self.name));
+        let ms = tape.below(5000);
+        let seed = tape.next_u64();
+        let machine = Arc::clone(machine);
+        let name = Some(self.name);
         self.world.spawn(move |world, _| {
             watchers::session(world, &machine, name, vec![watched], ms, seed);
         });
@@ -313,10 +315,12 @@ impl Tenant<'_> {
     fn use_leases(&self, machine: &Machine, tape: &mut Tape) -> Option<()> {
         // Read the keyspaces after the leases, so that they include the owner of every lease.
         let reader = machine.reader()?;
-        let (mut leases, table) = (reader.leases(), reader.keyspaces());
+        let mut leases = reader.leases();
+        let table = reader.keyspaces();
         let own = table.get(self.name)?.id;
         leases.retain(|(_, lease)| lease.owner != own);
-        let (foreign, attempt) = (tape.pick(&leases).map(|it| it.0), tape.below(5));
+        let foreign = tape.pick(&leases).map(|it| it.0);
+        let attempt = tape.below(5);
         let (id, is_served) = self.ask(machine, move |client| async move {
             let call = client.call(Terms::default());
             call.grant(LeaseId(0), 5).await.ok()?;

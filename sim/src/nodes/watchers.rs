@@ -41,7 +41,8 @@ pub fn run(world: &World, tape: &mut Tape) {
                 heard: Vec::new(),
             };
         }
-        let (machine, ms) = (world.any_machine(tape), tape.below(7000));
+        let machine = world.any_machine(tape);
+        let ms = tape.below(7000);
         watchers = session(world, machine, None, watchers, ms, tape.next_u64());
     }
 }
@@ -84,7 +85,8 @@ pub fn session(
     ms: u64,
     seed: u64,
 ) -> Vec<Watched> {
-    let (record, clock) = (Arc::clone(&world.watched), Arc::clone(&machine.clock));
+    let record = Arc::clone(&world.watched);
+    let clock = Arc::clone(&machine.clock);
     let first = record.lock().len();
     let ours = first..first + watchers.len();
     record.lock().extend(watchers.clone());
@@ -96,7 +98,8 @@ pub fn session(
             // A linearizable read ensures that the member knows the keyspace and enforces auth.
             answer(&client, Request::read_all(0, false)).await.ok()?;
         }
-        let (stream, mut tape) = (client.call(Terms::default()).watch().ok()?, Tape::new(seed));
+        let stream = client.call(Terms::default()).watch().ok()?;
+        let mut tape = Tape::new(seed);
         for watched in &watchers {
             let Watched {
                 start,
@@ -105,7 +108,8 @@ pub fn session(
                 no_delete,
                 ..
             } = *watched;
-            let (start, progress_notify) = (Revision(start), tape.chance(500));
+            let start = Revision(start);
+            let progress_notify = tape.chance(500);
             let key = watched
                 .key
                 .as_ref()

@@ -111,7 +111,8 @@ impl World {
 
     /// Spawns a thread that the run does not wait for.
     pub fn spawn_daemon(self: &Arc<Self>, work: impl FnOnce(&World, &mut Tape) + Send + 'static) {
-        let (world, mut tape) = (Arc::clone(self), Tape::new(self.random()));
+        let world = Arc::clone(self);
+        let mut tape = Tape::new(self.random());
         self.threads
             .spawn_in(Process::default(), move || work(&world, &mut tape));
     }

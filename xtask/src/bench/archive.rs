@@ -29,10 +29,13 @@ struct Archive {
 impl Archive {
     fn start(stage: &Stage) -> Result<Self> {
         let dir = stage.dir.join("s3");
-        let (server, key) = (s3::Server::start(&dir)?, s3::Key::random()?);
+        let server = s3::Server::start(&dir)?;
+        let key = s3::Key::random()?;
         std::fs::write(dir.join("credentials"), server.keys[0].file())?;
         std::fs::write(dir.join("keys"), key.secret.repeat(2))?;
-        let (bucket, endpoint, dir) = (s3::BUCKET, &server.endpoint, dir.display());
+        let bucket = s3::BUCKET;
+        let endpoint = &server.endpoint;
+        let dir = dir.display();
         let args = format!(
             "s3://{bucket}/bench --backup-endpoint={endpoint} \
              --backup-credentials={dir}/credentials --backup-key-file={dir}/keys"
@@ -88,7 +91,8 @@ fn cost(stage: &Stage) -> Result<Vec<String>> {
         .load(&stage.start(QUORATE)?, "--keys=100000 --for=5s put")?
         .per_second()
         * 0.75;
-    let (mut off, mut on) = (Vec::new(), Vec::new());
+    let mut off = Vec::new();
+    let mut on = Vec::new();
     for _ in 0..ROUNDS {
         off.push(sample(stage, None, rate)?);
         on.push(sample(stage, Some(&Archive::start(stage)?), rate)?);
@@ -113,7 +117,8 @@ fn loss(stage: &Stage) -> Result<Vec<String>> {
     let archive = Archive::start(stage)?;
     let mut cluster = archive.cluster(stage)?;
     // Stop writing just before the third backup upload, when the most data is not yet archived.
-    let (time, endpoints) = (Duration::from_millis(14_500), cluster.endpoints());
+    let time = Duration::from_millis(14_500);
+    let endpoints = cluster.endpoints();
     stage.load(
         &cluster,
         &format!("--keys=1000 --rate={RATE} --for={time:?} put"),
@@ -135,10 +140,8 @@ fn restore_times(stage: &Stage, keys: u32) -> Result<[f64; 2]> {
         &cluster,
         &format!("--clients=4 --keys={keys} --value-bytes=8192 fill"),
     )?;
-    let (file, dir) = (
-        stage.dir.join("snapshot").display().to_string(),
-        stage.dir.join("restored"),
-    );
+    let file = stage.dir.join("snapshot").display().to_string();
+    let dir = stage.dir.join("restored");
     for command in ["backup wait".to_owned(), format!("snapshot save {file}")] {
         quorate(
             stage,
@@ -146,7 +149,8 @@ fn restore_times(stage: &Stage, keys: u32) -> Result<[f64; 2]> {
         )?;
     }
     drop(cluster);
-    let (mut seconds, mut hashes) = ([Vec::new(), Vec::new()], Vec::new());
+    let mut seconds = [Vec::new(), Vec::new()];
+    let mut hashes = Vec::new();
     for (at, source) in [&archive.args, &file]
         .into_iter()
         .enumerate()
@@ -167,10 +171,8 @@ fn restore_times(stage: &Stage, keys: u32) -> Result<[f64; 2]> {
 }
 
 fn restore(stage: &Stage) -> Result<Vec<String>> {
-    let ([small, _], [large, file]) = (
-        restore_times(stage, 13_100)?,
-        restore_times(stage, 131_000)?,
-    );
+    let [small, _] = restore_times(stage, 13_100)?;
+    let [large, file] = restore_times(stage, 131_000)?;
     println!(
         "  0.1 GiB takes {small:.2} s and 1 GiB takes {large:.2} s; 1 GiB from a snapshot file \
          takes {file:.2} s"

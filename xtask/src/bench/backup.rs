@@ -34,7 +34,8 @@ fn save(stage: &Stage) -> Result<Vec<String>> {
         "--clients=4 --keys=262200 --value-bytes=8192 fill",
     )?;
     let puts = |more: &str| stage.load(&cluster, &format!("--prefix=p/ --keys=9999 {more} put"));
-    let (quorate, endpoint) = (program(stage), cluster.endpoint(0));
+    let quorate = program(stage);
+    let endpoint = cluster.endpoint(0);
     let file = stage.dir.join("snapshot").to_string_lossy().into_owned();
     let args = ["snapshot", "save", &file, "--endpoints", &endpoint];
     let rate = puts("--for=5s")?.per_second() / 2.0;
@@ -44,7 +45,8 @@ fn save(stage: &Stage) -> Result<Vec<String>> {
         let busy = puts(&format!("--rate={rate} --for=10m --until={file}"));
         (busy, saved.join().expect("the thread does not panic"))
     });
-    let (busy, (_, seconds)) = (busy?, saved?);
+    let busy = busy?;
+    let (_, seconds) = saved?;
     let quiet = puts(&format!("--rate={rate} --for={seconds}s"))?;
     println!(
         "  {} MiB in {seconds:.1} s at {rate:.0} puts/s; their p99 is {:.1} ms during the \
@@ -80,7 +82,8 @@ fn export_figures(stage: &Stage, keys: u32) -> Result<[f64; 3]> {
     let last: Value = serde_json::from_str(&quorate("put last x")?)?;
     quorate(&format!("compact {}", last["header"]["revision"]))?;
     std::fs::write(format!("/proc/{}/clear_refs", cluster.pid(0)), "5")?;
-    let (before, file) = (cluster.resident_bytes(0)?, stage.dir.join("snapshot"));
+    let before = cluster.resident_bytes(0)?;
+    let file = stage.dir.join("snapshot");
     let mut seconds = [Vec::new(), Vec::new()];
     for (at, verb) in ["save", "export"].into_iter().enumerate().cycle().take(6) {
         seconds[at].push(timed(|| quorate(&format!("snapshot {verb} {}", file.display())))?.1);
@@ -112,9 +115,12 @@ fn hash(stage: &Stage, cluster: &Cluster, revision: &str) -> Result<u64> {
 }
 
 fn migrate(stage: &Stage) -> Result<Vec<String>> {
-    let (old, new) = (stage.start(ETCD)?, stage.start(QUORATE)?);
+    let old = stage.start(ETCD)?;
+    let new = stage.start(QUORATE)?;
     stage.load(&old, "--clients=8 --keys=1000000 --value-bytes=64 fill")?;
-    let (quorate, from, to) = (program(stage), old.endpoints(), new.endpoints());
+    let quorate = program(stage);
+    let from = old.endpoints();
+    let to = new.endpoints();
     let args = ["migrate", "--from", &from, "--endpoints", &to];
     let mut following = Command::new(&quorate)
         .args(args)

@@ -60,12 +60,15 @@ fn text(x: f64, y: f64, attributes: &str, content: &str) -> String {
 fn bar(title: &str, ratio: Ratio, y: f64, x: impl Fn(f64) -> f64) -> String {
     let mut svg = text(BAR_X - 8.0, y, " text-anchor=\"end\"", title);
     let color = if ratio.value <= 1.0 { BLUE } else { ORANGE };
-    let (top, width) = (y - 12.0, x(ratio.value) - BAR_X);
+    let top = y - 12.0;
+    let width = x(ratio.value) - BAR_X;
     svg += &format!(
         "<rect x=\"{BAR_X}\" y=\"{top}\" width=\"{width:.1}\" height=\"15\" fill=\"{color}\"/>\n"
     );
     if ratio.min < ratio.max {
-        let (from, to, y) = (x(ratio.min), x(ratio.max), y - 4.5);
+        let from = x(ratio.min);
+        let to = x(ratio.max);
+        let y = y - 4.5;
         svg += &format!("<path d=\"M{from:.1} {y}H{to:.1}\" stroke=\"{INK}\"/>\n");
     }
     svg + &text(
@@ -82,7 +85,8 @@ pub fn draw(rows: &[Row], caption: &str) -> Option<String> {
     let largest = bars.iter().map(|(_, ratio)| ratio.max).reduce(f64::max)?;
     let axis = largest.clamp(1.0, RATIO_MAX);
     let x = |ratio: f64| BAR_X + BAR_WIDTH * ratio.min(axis) / axis;
-    let (mut body, mut y) = (String::new(), TOP);
+    let mut body = String::new();
+    let mut y = TOP;
     for group in bars.chunk_by(|a, b| a.0.table == b.0.table) {
         body += &text(
             MARGIN,

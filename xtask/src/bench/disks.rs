@@ -48,10 +48,8 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
                 server.name, it.failed, it.p99_ms, it.healthy_p99_ms
             );
         }
-        let (ours, theirs) = (
-            &outcomes[usize::from(QUORATE)],
-            &outcomes[usize::from(ETCD)],
-        );
+        let ours = &outcomes[usize::from(QUORATE)];
+        let theirs = &outcomes[usize::from(ETCD)];
         let goal_ms = P99_GOAL.1.max(P99_GOAL.0 * ours.healthy_p99_ms);
         let missed = [
             above("the number of failures", ours.failed, 0.0),

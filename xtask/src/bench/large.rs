@@ -134,7 +134,8 @@ fn measure(mut load: Load, etcd: Option<&Outcome>) -> Result<Outcome> {
 
 /// Doubles the rate until it is not sustained, and then bisects. Returns the best step.
 fn search(mut offer: impl FnMut(f64) -> Result<Step>) -> Result<Step> {
-    let (mut best, mut failed) = (None::<Step>, None::<f64>);
+    let mut best = None::<Step>;
+    let mut failed = None::<f64>;
     loop {
         let rate = match (best, failed) {
             (None, None) => FIRST_RATE,

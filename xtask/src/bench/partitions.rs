@@ -38,12 +38,11 @@ impl Pool {
         if contexts.exists() {
             std::fs::remove_file(contexts)?;
         }
-        let (mut clusters, mut admins) = (Vec::new(), Vec::new());
+        let mut clusters = Vec::new();
+        let mut admins = Vec::new();
         for number in 0..size {
-            let (server, dir) = (
-                &stage.servers[usize::from(QUORATE)],
-                stage.dir.join(format!("c{number}")),
-            );
+            let server = &stage.servers[usize::from(QUORATE)];
+            let dir = stage.dir.join(format!("c{number}"));
             let cluster = Cluster::start_with(server, &dir, stage.port(number), "--bcrypt-cost=4")?;
             let admin = Admin::enable(cluster.endpoint(0))?;
             admin.add_user("t0")?;
@@ -115,20 +114,26 @@ fn scaling(stage: &Stage) -> Result<Vec<String>> {
 }
 
 fn moving(stage: &Stage) -> Result<Vec<String>> {
-    let (pool, batches) = (Pool::start(stage, 2)?, stage.scaled(250, 1));
+    let pool = Pool::start(stage, 2)?;
+    let batches = stage.scaled(250, 1);
     run(stage, "keyspace add t0 --client=t0 --context=c0")?;
     let tenant = |at: usize| Admin::logged_in(pool.clusters[at].endpoint(0), "t0");
-    let (tenants, value) = ([tenant(0)?, tenant(1)?], STANDARD.encode([7; 4000]));
+    let tenants = [tenant(0)?, tenant(1)?];
+    let value = STANDARD.encode([7; 4000]);
     let put = |key: String| json!({"key": STANDARD.encode(key), "value": value});
     for batch in 0..batches {
         let puts = (0..100).map(|number| json!({"request_put": put(format!("{batch}/{number}"))}));
         tenants[0].call("kv/txn", &json!({"success": Vec::from_iter(puts)}))?;
     }
-    let (began, mut home, mut written) = (wait::now(), 0, 0);
-    let (mut last, mut pause) = (began, Duration::ZERO);
+    let began = wait::now();
+    let mut home = 0;
+    let mut written = 0;
+    let mut last = began;
+    let mut pause = Duration::ZERO;
     std::thread::scope(|scope| {
         let mover = scope.spawn(|| run(stage, "keyspace move t0 --context=c0 --to=c1"));
-        let (mut has_ended, mut attempts) = (false, 0);
+        let mut has_ended = false;
+        let mut attempts = 0;
         while !has_ended {
             has_ended = mover.is_finished();
             match tenants[home].call("kv/put", &put(format!("new/{written}"))) {
@@ -145,7 +150,8 @@ fn moving(stage: &Stage) -> Result<Vec<String>> {
         }
         mover.join().expect("the thread does not panic")
     })?;
-    let (seconds, pause) = (began.elapsed().as_secs_f64(), pause.as_secs_f64());
+    let seconds = began.elapsed().as_secs_f64();
+    let pause = pause.as_secs_f64();
     let keys = pool.admins[1].call("keyspace/list", &json!({}))?["keyspaces"][0]["keys"].take();
     let expected = (100 * batches + written).to_string();
     ensure!(keys == expected, "the target has {keys} keys");

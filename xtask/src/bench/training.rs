@@ -72,7 +72,8 @@ pub fn train(program: &Path, tools: &Tools, dir: &Path) -> Result<()> {
 
 /// Backs up, compacts, restarts and restores the cluster, and then stops it.
 fn maintain(program: &Path, tools: &Tools, cluster: &mut Cluster, file: &Path) -> Result<()> {
-    let (program, file) = (program.to_string_lossy(), file.to_string_lossy());
+    let program = program.to_string_lossy();
+    let file = file.to_string_lossy();
     let endpoints = format!("--endpoints={}", cluster.endpoints());
     shell::output(&program, &["backup", "wait", &endpoints])?;
     let status = call(cluster, 0, "maintenance/status", &json!({}))?;

@@ -132,7 +132,8 @@ fn expiry(stage: &Stage, report: &mut Report) -> Result<()> {
                 .map(|it| Vec::from_iter(it.iter().map(figure))),
         )
     };
-    let (seconds, p99_ms) = (column(|it| it.seconds), column(|it| it.p99_ms));
+    let seconds = column(|it| it.seconds);
+    let p99_ms = column(|it| it.p99_ms);
     report.print_heading(Table::Expiry, EXPIRY);
     for (at, server) in stage.servers.iter().enumerate() {
         println!(
@@ -142,12 +143,14 @@ fn expiry(stage: &Stage, report: &mut Report) -> Result<()> {
             median(&p99_ms[at])
         );
     }
-    let (mut cells, mut charted) = (Vec::new(), None);
+    let mut cells = Vec::new();
+    let mut charted = None;
     for (what, all) in [
         ("time to revoke", seconds),
         ("p99 of concurrent puts", p99_ms),
     ] {
-        let (ours, theirs) = (&all[usize::from(QUORATE)], &all[usize::from(ETCD)]);
+        let ours = &all[usize::from(QUORATE)];
+        let theirs = &all[usize::from(ETCD)];
         let ratio = Ratio::of(ours, theirs);
         println!("  {what}: {ratio} of etcd's");
         report.judge(EXPIRY, what, ratio, BELOW_ETCD);

@@ -94,7 +94,8 @@ pub fn every_alert_is_tested_and_explained() -> Result<Vec<Finding>> {
         .filter_map(|line| line.strip_prefix("### "))
         .map(str::to_lowercase)
         .collect();
-    let (mut found, mut used) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut used = Vec::new();
     for alert in all()? {
         let name = &alert.name;
         if !tests.contains(&format!("alertname=\"{name}\"")) {

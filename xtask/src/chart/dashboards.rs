@@ -149,7 +149,9 @@ fn declared() -> Result<BTreeMap<String, Family>> {
         for line in shell::read(&shell::root().join(path))?.lines() {
             let mut words = line.split(' ');
             let mut word = || words.next().unwrap_or_default();
-            let (name, kind, labels) = (word(), word(), word());
+            let name = word();
+            let kind = word();
+            let labels = word();
             let labels = labels.split(',').filter(|label| *label != "-");
             families.insert(
                 name.to_owned(),
@@ -218,7 +220,8 @@ pub fn panels_are_complete() -> Result<Vec<Finding>> {
                 "{shown}: uid must be `{stem}`, so that links keep working"
             ));
         }
-        let (mut ids, mut taken) = (Vec::new(), Vec::new());
+        let mut ids = Vec::new();
+        let mut taken = Vec::new();
         // The panels of a collapsed row can overlap only each other.
         let rows = panels(&dashboard).flat_map(|row| panels(row).map(|it| (&row["id"], it)));
         for (row, panel) in panels(&dashboard).map(|it| (&Value::Null, it)).chain(rows) {

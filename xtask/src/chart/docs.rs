@@ -52,7 +52,8 @@ pub fn every_reason_is_explained() -> Result<Vec<Finding>> {
         let variants = rests.filter_map(|rest| rest.split(|c: char| !c.is_alphabetic()).next());
         used.extend(variants.map(str::to_lowercase));
     }
-    let (code, page) = (read("operator/src/condition.rs")?, read(TROUBLESHOOTING)?);
+    let code = read("operator/src/condition.rs")?;
+    let page = read(TROUBLESHOOTING)?;
     let given = BTreeSet::from_iter(variant_names(&code, "Reason"));
     let headings = page.lines().filter_map(|line| line.strip_prefix("### "));
     let explained = BTreeSet::from_iter(headings.flat_map(|line| line.split(", ")));

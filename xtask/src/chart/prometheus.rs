@@ -65,7 +65,8 @@ impl Prometheus {
         is_loaded: impl Fn(&Alert) -> bool,
     ) -> Result<Self> {
         std::fs::create_dir_all(dir)?;
-        let (file, rules) = (dir.join("prometheus.json"), dir.join("rules.json"));
+        let file = dir.join("prometheus.json");
+        let rules = dir.join("rules.json");
         std::fs::write(&rules, shortened_rules(is_loaded)?.to_string())?;
         let global = json!({"scrape_interval": "500ms", "evaluation_interval": "500ms"});
         let config = json!({"global": global, "rule_files": [rules], "scrape_configs": jobs});

@@ -28,7 +28,9 @@ fn schema() -> Result<Value> {
 /// Returns the keys that have a comment above them. It supports only nested keys indented by two
 /// spaces, and `values_are_described` checks the result against the parsed YAML.
 fn described(text: &str) -> Vec<Described> {
-    let (mut found, mut path, mut comment) = (Vec::new(), Vec::<String>::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut path = Vec::<String>::new();
+    let mut comment = Vec::new();
     for line in text.lines() {
         let content = line.trim_start();
         if let Some(words) = content.strip_prefix('#') {
@@ -73,7 +75,8 @@ fn schema_of<'a>(schema: &'a Value, path: &[String]) -> Option<&'a Value> {
 /// A tidy rule: every value has a comment and a place in the schema, and the schema has no others.
 pub fn values_are_described() -> Result<Vec<Finding>> {
     let text = values_text()?;
-    let (values, schema) = (yaml(&text, "values.yaml")?, schema()?);
+    let values = yaml(&text, "values.yaml")?;
+    let schema = schema()?;
     let described = described(&text);
     let mut found = Vec::new();
     for value in &described {
@@ -153,7 +156,8 @@ fn open_objects(node: &Value, path: &mut String, found: &mut Vec<Finding>) {
 
 pub fn readme() -> Result<String> {
     let text = values_text()?;
-    let (values, schema) = (yaml(&text, "values.yaml")?, schema()?);
+    let values = yaml(&text, "values.yaml")?;
+    let schema = schema()?;
     let mut out = String::from(INTRODUCTION);
     for value in described(&text) {
         let default = at(&values, &value.path).context("a described value exists")?;

@@ -138,10 +138,8 @@ fn start_azurite(endpoint: &str, secret: &str) -> Result<(Emulator, String)> {
     let server = prefix.join("node_modules/.bin/azurite-blob");
     if !server.exists() {
         packages::need("npm", "npm")?;
-        let (prefix, package) = (
-            format!("--prefix={}", prefix.display()),
-            format!("azurite@{AZURITE}"),
-        );
+        let prefix = format!("--prefix={}", prefix.display());
+        let package = format!("azurite@{AZURITE}");
         shell::run(
             "npm",
             &["install", "--silent", "--ignore-scripts", &prefix, &package],

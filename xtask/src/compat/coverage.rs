@@ -49,7 +49,9 @@ pub fn check(etcdctl: &Path) -> Result<()> {
 /// `get --rev`.
 fn collect(etcdctl: &str, command: &[&str], uses: &mut Vec<String>) -> Result<()> {
     let help = shell::output(etcdctl, &[command, &["--help"]].concat())?;
-    let (mut heading, mut flags, before) = (String::new(), Vec::new(), uses.len());
+    let mut heading = String::new();
+    let mut flags = Vec::new();
+    let before = uses.len();
     for line in help.lines() {
         let mut words = line.split_whitespace();
         if !line.starts_with(' ') {

@@ -213,7 +213,8 @@ impl Generator {
     }
 
     fn auth(&mut self) -> (&'static str, Value) {
-        let (user, role) = (self.pick(&USERS), self.pick(&["r", "s", "t"]));
+        let user = self.pick(&USERS);
+        let role = self.pick(&["r", "s", "t"]);
         let permission = json!({"permType": self.below(3)});
         match self.below(30) {
             0..3 => ("auth/user/add", json!({"name": user, "password": user})),

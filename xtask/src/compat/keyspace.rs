@@ -43,7 +43,8 @@ pub fn play(endpoint: String, is_confined: bool, requests: usize, seed: u64) -> 
         is_sloppy: true,
     });
     // Maps the tenant's consecutive revisions to the server's, starting with the empty store.
-    let (mut revisions, mut record) = (vec![current()?], Record::new());
+    let mut revisions = vec![current()?];
+    let mut record = Record::new();
     for step in 0..requests {
         if neighbor.is_some() {
             // The other tenant grants no leases: lease IDs are cluster-wide, so they could collide.

@@ -172,7 +172,8 @@ pub fn sorted(text: &str) -> String {
 
 /// Replaces hexadecimal words and decimal numbers long enough to be IDs.
 pub fn ids(text: &str) -> String {
-    let (mut masked, mut word) = (String::new(), String::new());
+    let mut masked = String::new();
+    let mut word = String::new();
     for letter in text.chars().chain(['\n']) {
         if letter.is_ascii_alphanumeric() {
             word.push(letter);

@@ -92,7 +92,8 @@ fn compare(
     [etcd, quorate]: [&Server; 2],
     dir: &Path,
 ) -> Result<(usize, usize)> {
-    let (mut commands, mut different) = (0, 0);
+    let mut commands = 0;
+    let mut different = 0;
     for path in shell::files("xtask/compat", ".txt")? {
         let name = shell::shown(&path);
         if !name.contains(filter) {
@@ -104,12 +105,15 @@ fn compare(
             play(server, etcdctl, &script, dir)
                 .with_context(|| format!("{name} on {}", server.name))
         };
-        let (theirs, ours) = (play(etcd)?, play(quorate)?);
+        let theirs = play(etcd)?;
+        let ours = play(quorate)?;
         for (theirs, ours) in theirs.iter().zip(&ours) {
             commands += 1;
             if theirs.printed != ours.printed {
                 different += 1;
-                let (line, theirs, ours) = (&theirs.line, &theirs.printed, &ours.printed);
+                let line = &theirs.line;
+                let theirs = &theirs.printed;
+                let ours = &ours.printed;
                 println!("{name}: etcdctl {line}\n--- etcd\n{theirs}--- quorate\n{ours}");
             }
         }

@@ -71,7 +71,8 @@ impl Move<'_> {
         let granted = self.ask(&self.old, "lease grant 3600")?;
         let lease = granted.split(' ').nth(1).context("no ID")?;
         self.ask(&self.old, &format!("put leased v --lease {lease}"))?;
-        let (from, to) = (self.old.endpoints(), self.new.endpoints());
+        let from = self.old.endpoints();
+        let to = self.new.endpoints();
         let migrate = [
             "migrate",
             "--timeout=20s",
@@ -126,7 +127,8 @@ impl Move<'_> {
 
     fn compare(&mut self, lines: &[&str]) -> Result<()> {
         for line in lines {
-            let (theirs, ours) = (self.ask(&self.old, line)?, self.ask(&self.new, line)?);
+            let theirs = self.ask(&self.old, line)?;
+            let ours = self.ask(&self.new, line)?;
             ensure!(
                 theirs == ours,
                 "etcdctl {line}\n--- etcd\n{theirs:.2000}\n--- quorate\n{ours:.2000}"

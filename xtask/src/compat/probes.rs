@@ -110,7 +110,8 @@ pub fn go_client(servers: [&Server; 2], dir: &Path, port: u16) -> Result<usize> 
 /// Checks that `observe` gives the same lines for etcd and Quorate, and returns their number.
 fn compare(servers: [&Server; 2], dir: &Path, port: u16, observe: Observe) -> Result<usize> {
     let [theirs, ours] = observe_both(servers, dir, port, observe)?;
-    let (etcd, quorate) = (theirs.join("\n"), ours.join("\n"));
+    let etcd = theirs.join("\n");
+    let quorate = ours.join("\n");
     ensure!(theirs == ours, "--- etcd\n{etcd}\n--- quorate\n{quorate}");
     Ok(ours.len())
 }
@@ -132,10 +133,8 @@ fn observe_both(
 
 /// Reads and writes with each certificate, with and without a password.
 fn callers(cluster: &mut Cluster, dir: &Path, flags: &str) -> Result<Vec<String>> {
-    let (plain, secure) = (
-        cluster.endpoint(0),
-        format!("https://127.0.0.1:{}", cluster.port(0) + 2),
-    );
+    let plain = cluster.endpoint(0);
+    let secure = format!("https://127.0.0.1:{}", cluster.port(0) + 2);
     let tls = format!(
         "--listen-client-urls=http://{plain},{secure} --cert-file=DIR/server.crt \
          --key-file=DIR/server.key {flags}"

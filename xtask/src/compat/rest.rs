@@ -38,7 +38,8 @@ pub fn disquiet(members: &[Member], dead: &BTreeSet<String>, statuses: &[Value])
     let wanted = storage_version();
     let behind = |status: &&Status<'_>| status.storage_version != wanted;
     if let Some(status) = statuses.iter().find(behind) {
-        let (endpoint, version) = (status.endpoint, status.storage_version);
+        let endpoint = status.endpoint;
+        let version = status.storage_version;
         return Some(format!(
             "{endpoint} has storage version {version:?} and not yet {wanted:?}"
         ));
@@ -48,7 +49,8 @@ pub fn disquiet(members: &[Member], dead: &BTreeSet<String>, statuses: &[Value])
     let has_quorum = voters.clone().filter(alive).count() > voters.count() / 2;
     if !has_quorum {
         let believer = statuses.iter().find(|status| status.leader != 0)?;
-        let (endpoint, leader) = (believer.endpoint, believer.leader);
+        let endpoint = believer.endpoint;
+        let leader = believer.leader;
         return Some(format!(
             "{endpoint} still reports {leader:x} as the leader, without a quorum"
         ));

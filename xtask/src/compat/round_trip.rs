@@ -42,14 +42,17 @@ struct Trip {
 /// Moves data from etcd to Quorate and back, and returns the number of responses compared.
 pub fn run([etcd, quorate]: [&Server; 2], dir: &Path, port: u16) -> Result<usize> {
     eprintln!("compat: round-trip");
-    let (etcdutl, (old, old_etcdctl)) = (etcd::etcdutl()?, etcd::old()?);
+    let etcdutl = etcd::etcdutl()?;
+    let (old, old_etcdctl) = etcd::old()?;
     let with = |server: &Server, more| Server {
         more,
         ..server.clone()
     };
-    let (etcd, quorate) = (&with(etcd, PROGRESS), &with(quorate, PROGRESS));
+    let etcd = &with(etcd, PROGRESS);
+    let quorate = &with(quorate, PROGRESS);
     let old = with(&old, OLD_PROGRESS);
-    let (tool, etcdctl) = (&quorate.program, etcd::oracle()?.etcdctl);
+    let tool = &quorate.program;
+    let etcdctl = etcd::oracle()?.etcdctl;
     let file = dir.join("snapshot").display().to_string();
     let client = |program: &Path, line: &str, cluster: &Cluster| {
         let line = format!(
@@ -133,7 +136,8 @@ fn comparable(mut value: Value) -> Value {
 impl Trip {
     fn start(etcd: &Server, dir: &Path, port: u16, seed: u64) -> Result<Self> {
         let start = |name: &str, port| {
-            let (members, certificates) = (1, None);
+            let members = 1;
+            let certificates = None;
             let layout = Layout {
                 members,
                 certificates,
@@ -151,7 +155,8 @@ impl Trip {
             root.change("auth/user/grant", &json!({"user": "root", "role": "root"}))?;
             // For seed 1, write 5 MB of extra keys, so that bbolt's B+tree has three levels.
             for at in 0..if seed == 1 { 300 } else { 10 } {
-                let (key, value) = (format!("0/{at}"), "x".repeat(at * 111));
+                let key = format!("0/{at}");
+                let value = "x".repeat(at * 111);
                 let put = json!({"key": STANDARD.encode(key), "value": STANDARD.encode(value)});
                 root.change("kv/put", &put)?;
             }
@@ -175,7 +180,8 @@ impl Trip {
     /// Sends one request to both clusters, and returns their common response.
     fn both(&mut self, roots: &[Root; 2], path: &str, body: &Value) -> Result<Value> {
         let ask = |root: &Root| anyhow::Ok(comparable(masked(path, root.ask(path, body)?)));
-        let (stayed, moved) = (ask(&roots[0])?, ask(&roots[1])?);
+        let stayed = ask(&roots[0])?;
+        let moved = ask(&roots[1])?;
         let [wanted, found] = [&stayed, &moved].map(Value::to_string);
         let same = wanted
             .bytes()
@@ -214,7 +220,8 @@ impl Trip {
     /// Compares all data of the two clusters, except what an old etcd cannot report.
     fn compare(&mut self, age: Age) -> Result<()> {
         let is_old = age == Age::Old;
-        let (roots, mut first) = (self.roots()?, self.generator.revision + 1);
+        let roots = self.roots()?;
+        let mut first = self.generator.revision + 1;
         // Read the keys in two ranges, because etcd 3.4's gateway rejects a response above 4 MB.
         for range in [["\0", "0/2"], ["0/2", "\0"]] {
             let [key, end] = range.map(|key| STANDARD.encode(key));

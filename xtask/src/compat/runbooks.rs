@@ -38,7 +38,8 @@ struct Admin<'a> {
 
 /// Runs the administration procedures against both servers, and returns how many have run.
 pub fn run(etcdctl: &Path, [etcd, quorate]: [&Server; 2], dir: &Path, port: u16) -> Result<usize> {
-    let (link, program) = (dir.join("bin/etcd"), quorate.program.canonicalize()?);
+    let link = dir.join("bin/etcd");
+    let program = quorate.program.canonicalize()?;
     fs::create_dir_all(dir.join("bin"))?;
     symlink(&program, &link)?;
     let servers = [
@@ -137,7 +138,8 @@ fn backup_job(admin: &Admin<'_>) -> Result<()> {
 
 /// Checks that an old etcdctl works, which sends a URL as its `:authority`.
 fn old_client(admin: &Admin<'_>) -> Result<()> {
-    let (cluster, (_, etcdctl)) = (admin.start(&admin.server, 1, "")?, etcd::old()?);
+    let cluster = admin.start(&admin.server, 1, "")?;
+    let (_, etcdctl) = etcd::old()?;
     for line in ["endpoint status", "endpoint hashkv --cluster", "defrag"] {
         output(
             &etcdctl,
@@ -211,7 +213,8 @@ fn restart_at(cluster: &mut Cluster, slot: usize, url: &str) -> Result<()> {
 /// Restarts a member at a new peer URL, and then sends the `member update` to that member.
 fn new_address(admin: &Admin<'_>) -> Result<()> {
     let mut cluster = admin.start(&admin.server, 3, "")?;
-    let (id, url) = (admin.id(&cluster, 2)?, cluster.peer_url(3));
+    let id = admin.id(&cluster, 2)?;
+    let url = cluster.peer_url(3);
     restart_at(&mut cluster, 2, &url)?;
     admin.insist(
         &cluster,
@@ -245,16 +248,19 @@ fn remove_itself(admin: &Admin<'_>) -> Result<()> {
 fn failover(admin: &Admin<'_>) -> Result<()> {
     let mut cluster = admin.start(&admin.server, 3, "")?;
     let leader = admin.leader(&cluster)?;
-    let (next, paused) = ((leader + 1) % 3, cluster.pid((leader + 2) % 3));
+    let next = (leader + 1) % 3;
+    let paused = cluster.pid((leader + 2) % 3);
     let endpoints = format!(
         "--endpoints={},{}",
         cluster.endpoint(leader),
         cluster.endpoint(next)
     );
-    let (mut watchers, mut logs) = (Vec::new(), Vec::new());
+    let mut watchers = Vec::new();
+    let mut logs = Vec::new();
     for number in 0..12 {
         let path = admin.dir.join(format!("watcher{number}"));
-        let (log, mut watch) = (File::create(&path)?, Command::new(admin.etcdctl));
+        let log = File::create(&path)?;
+        let mut watch = Command::new(admin.etcdctl);
         watch.args(["watch", "a", &endpoints]);
         watchers.push(watch.stdout(log.try_clone()?).stderr(log).spawn()?);
         logs.push(path);

@@ -116,7 +116,10 @@ fn stdin(line: &str) -> Result<Vec<u8>> {
 
 /// Splits a command line.
 pub fn words(line: &str) -> Result<Vec<OsString>> {
-    let (mut words, mut word, mut quoted, mut open) = (Vec::new(), Vec::new(), false, false);
+    let mut words = Vec::new();
+    let mut word = Vec::new();
+    let mut quoted = false;
+    let mut open = false;
     let mut bytes = line.bytes();
     while let Some(byte) = bytes.next() {
         match byte {

@@ -76,7 +76,8 @@ pub fn run(
         quorate: &quorate.program,
         dir,
     };
-    let (count, queue) = (cases.len(), Mutex::new(cases));
+    let count = cases.len();
+    let queue = Mutex::new(cases);
     let work = |port| -> Result<usize> {
         let mut wrong = 0;
         while let Some(case) = queue.lock().ok().and_then(|mut queue| queue.pop()) {
@@ -146,7 +147,8 @@ fn table() -> Result<Vec<Case>> {
 fn flag_cases(etcd: &Path) -> Result<Vec<Case>> {
     let help = Command::new(etcd).arg("--help").output()?;
     let help = String::from_utf8([help.stdout, help.stderr].concat())?;
-    let (unusual, mut cases) = (entries("unusual-values")?, Vec::new());
+    let unusual = entries("unusual-values")?;
+    let mut cases = Vec::new();
     for line in help.lines().filter_map(|line| line.strip_prefix("  --")) {
         let mut words = line.split_whitespace();
         let flag = words.next().unwrap_or_default();

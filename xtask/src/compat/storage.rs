@@ -45,7 +45,8 @@ fn patched_module() -> Result<PathBuf> {
         .context("Go named no directory")?;
     let copy = cache.join(format!("src/apiserver-{KUBERNETES_MODULES}"));
     std::fs::create_dir_all(&copy)?;
-    let (from, to) = (format!("{original}/."), copy.to_string_lossy());
+    let from = format!("{original}/.");
+    let to = copy.to_string_lossy();
     shell::run("cp", &["-R", "--no-preserve=mode", &from, &to])?;
     let server = copy.join(TEST_SERVER).join("test_server.go");
     let source = shell::read(&server)?;

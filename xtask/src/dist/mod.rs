@@ -29,7 +29,8 @@ pub struct Options {
 }
 
 pub fn run(options: &Options) -> Result<()> {
-    let (out, staging) = (fresh("dist")?, fresh("dist-staging")?);
+    let out = fresh("dist")?;
+    let staging = fresh("dist-staging")?;
     let program = staging.join("quorate");
     fs::copy(profiled::compile()?, &program)?;
 

@@ -16,12 +16,11 @@ const DROP_UNUSED: &str = "-Clink-arg=-Wl,--gc-sections";
 /// Returns the path of the optimized static binary.
 pub fn compile() -> Result<PathBuf> {
     // Install the tools first, so that a missing one is reported before the long build.
-    let (merger, tools) = (merger()?, etcd::tools()?);
+    let merger = merger()?;
+    let tools = etcd::tools()?;
     let dir = fresh("dist-profile")?;
-    let (counts, profile) = (
-        text(&dir.join("counts")),
-        text(&dir.join("quorate.profdata")),
-    );
+    let counts = text(&dir.join("counts"));
+    let profile = text(&dir.join("quorate.profdata"));
     let counting =
         static_binary::compile_with(&[&format!("-Cprofile-generate={counts}")], &[DROP_UNUSED])?;
     bench::train(&counting, &tools, &dir.join("cluster")).context("the training run failed")?;

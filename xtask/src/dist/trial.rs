@@ -51,10 +51,8 @@ pub fn run(archive: &Path, package: &Path) -> Result<()> {
     )?;
     up_once("the packaged crates", &built.join("debug/quorate"))?;
 
-    let (url, root) = (
-        format!("file://{}", shell::root().display()),
-        unpacked.join("cargo"),
-    );
+    let url = format!("file://{}", shell::root().display());
+    let root = unpacked.join("cargo");
     let install = [
         "install",
         "--git",

@@ -82,10 +82,8 @@ fn wrong_shift(drill: &mut Drill) -> i64 {
 }
 
 fn clock_jump(drill: &mut Drill) -> Result<()> {
-    let (member, seconds) = (
-        drill.random.below(drill.production.size()),
-        wrong_shift(drill),
-    );
+    let member = drill.random.below(drill.production.size());
+    let seconds = wrong_shift(drill);
     drill.note(&format!("# the clock of m{member} is {seconds} s ahead"));
     drill.production.shift_clock(member, seconds)?;
     pause(2 * SECOND);
@@ -131,7 +129,8 @@ pub fn run_briefly(drill: &mut Drill, site: &mut Site, flags: &str) -> Result<()
 
 /// Restores the production cluster's backup into a new cluster.
 fn restore(drill: &mut Drill, options: &str) -> Result<Site> {
-    let (site, archive) = (drill.site()?, drill.archive());
+    let site = drill.site()?;
+    let archive = drill.archive();
     drill.quorate(&format!(
         "snapshot restore {archive} {options} {}",
         site.identity(0)
@@ -169,7 +168,8 @@ fn wipe(drill: &mut Drill) -> Result<()> {
     ];
     shell::output("find", &[&[&*bucket], &age[..]].concat())?;
     run_briefly(drill, &mut empty, "")?;
-    let (archive, state) = (drill.archive(), drill.state.clone());
+    let archive = drill.archive();
+    let state = drill.state.clone();
     drill.is_right(&archive, "", &state)?;
     let own = format!("--timeline={}", drill.timeline);
     let site = restore(drill, &own).context("the empty cluster has destroyed the backup")?;
@@ -250,7 +250,8 @@ fn prune(drill: &mut Drill) -> Result<()> {
 }
 
 fn choose(drill: &mut Drill) -> Result<()> {
-    let (archive, state) = (drill.archive(), drill.state.clone());
+    let archive = drill.archive();
+    let state = drill.state.clone();
     let chosen = drill.quorate(&format!(
         "backup choose {archive} --timeline={}",
         drill.timeline
@@ -277,7 +278,8 @@ fn damage(drill: &mut Drill) -> Result<()> {
     }
     drill.note(&format!("echo > {object}"));
     fs::write(object, "\n")?;
-    let (archive, state) = (drill.archive(), drill.state.clone());
+    let archive = drill.archive();
+    let state = drill.state.clone();
     if !drill.is_right(&archive, "", &state)? {
         let is_verified = drill.quorate(&format!("backup verify {archive}")).is_ok();
         ensure!(
@@ -294,7 +296,8 @@ fn damage(drill: &mut Drill) -> Result<()> {
 /// Checks that an archive copy with reversed modification times restores the same data.
 fn copy_archive(drill: &mut Drill) -> Result<()> {
     let number = drill.number();
-    let (to, archive) = (drill.dir.join(format!("copy{number}")), drill.archive());
+    let to = drill.dir.join(format!("copy{number}"));
+    let archive = drill.archive();
     fs::create_dir(&to)?;
     drill.production.kill_all();
     for timeline in entries(&drill.dir.join("bucket/archive"))?.iter().rev() {

@@ -10,7 +10,8 @@ use std::process::{Command, Stdio};
 pub fn swap_binary(drill: &mut Drill) -> Result<()> {
     let member = drill.random.below(drill.production.size());
     drill.production.kill(member);
-    let (site, url) = (&drill.production, drill.production.endpoint(member));
+    let site = &drill.production;
+    let url = drill.production.endpoint(member);
     let flags = format!(
         "{} --listen-client-urls=http://{url} --advertise-client-urls=http://{url} \
          --listen-peer-urls={}",
@@ -31,7 +32,8 @@ pub fn swap_binary(drill: &mut Drill) -> Result<()> {
 
 /// Exports a snapshot from a random source, writes to it in etcd, and restores etcd's snapshot.
 pub fn round_trip(drill: &mut Drill) -> Result<()> {
-    let (first, file) = (drill.production.endpoint(0), drill.dir.join("etcd.db"));
+    let first = drill.production.endpoint(0);
+    let file = drill.dir.join("etcd.db");
     drill.insist(&first, "snapshot save native.db")?;
     let sources = [
         String::new(),
@@ -39,7 +41,8 @@ pub fn round_trip(drill: &mut Drill) -> Result<()> {
         format!("--from={} --timeline={}", drill.archive(), drill.timeline),
         format!("--from={}", drill.production.data(0).display()),
     ];
-    let (source, file) = (&sources[drill.random.below(4)], file.display().to_string());
+    let source = &sources[drill.random.below(4)];
+    let file = file.display().to_string();
     if !source.is_empty() {
         drill.production.kill_all();
     }
@@ -48,14 +51,16 @@ pub fn round_trip(drill: &mut Drill) -> Result<()> {
     ))?;
     drill.production.kill_all();
 
-    let ((server, etcdctl), site) = (etcd::old()?, drill.site()?);
+    let (server, etcdctl) = etcd::old()?;
+    let site = drill.site()?;
     let layout = Layout {
         members: 1,
         ..Layout::default()
     };
     let mut etcd = Cluster::start_as(&server, &drill.dir.join("etcd"), site.port, "", layout)?;
     etcd.restore_as(&server, &etcdctl, &[&file])?;
-    let (endpoint, key) = (etcd.endpoint(0), format!("key{}", drill.number()));
+    let endpoint = etcd.endpoint(0);
+    let key = format!("key{}", drill.number());
     let keys = drill.keys(&format!("--endpoints={endpoint}"))?;
     ensure!(keys == drill.state.keys, "etcd has wrong data: {keys:?}");
     let put = drill.insist(&endpoint, &format!("put {key} x"))?;

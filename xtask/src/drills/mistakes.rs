@@ -46,7 +46,8 @@ pub fn wrong_setting(drill: &mut Drill) -> Result<()> {
 /// Saves over an earlier snapshot while the first endpoint is cut off. It must be current or fail.
 pub fn cut_off_save(drill: &mut Drill) -> Result<()> {
     let site = &drill.production;
-    let (all, first) = (site.endpoints(), site.endpoint(0));
+    let all = site.endpoints();
+    let first = site.endpoint(0);
     if site.size() == 1 {
         return restore_twice(drill);
     }

@@ -66,7 +66,8 @@ pub fn run(options: &Options) -> Result<()> {
         None => cluster::quorate()?.program,
     };
     let end = wait::now() + Duration::from_secs(options.seconds);
-    let (mut seed, mut failures) = (options.seed, 0);
+    let mut seed = options.seed;
+    let mut failures = 0;
     loop {
         let dir = shell::target().join(format!("drills/{seed}"));
         drop(std::fs::remove_dir_all(&dir));

@@ -205,7 +205,8 @@ impl Drill {
     pub fn mark(&mut self) -> Result<()> {
         // Leave a margin: a member that distrusts its clock can be a few milliseconds off.
         pause(Duration::from_millis(50));
-        let (time, state) = (site::now()?, self.state.clone());
+        let time = site::now()?;
+        let state = self.state.clone();
         self.note(&format!("# the time is {time}"));
         self.marks.push(Mark { time, state });
         pause(Duration::from_millis(50));
@@ -271,7 +272,8 @@ impl Drill {
         self.write()?;
         self.await_backup()?;
         super::mistakes::check_encryption(self)?;
-        let (archive, state) = (self.archive(), self.state.clone());
+        let archive = self.archive();
+        let state = self.state.clone();
         let own = format!("--timeline={}", self.timeline);
         ensure!(
             self.is_right(&archive, &own, &state)?,
@@ -310,7 +312,8 @@ impl Drill {
     /// Checks restores to recorded times. Each must return the data of that time or be rejected,
     /// and a restore to the latest one must succeed.
     fn check_times(&mut self, own: &str) -> Result<()> {
-        let (archive, last) = (self.archive(), self.marks.len() - 1);
+        let archive = self.archive();
+        let last = self.marks.len() - 1;
         for number in BTreeSet::from([self.random.below(last + 1), last.saturating_sub(1), last]) {
             let Mark { time, state } = self.marks[number].clone();
             let must_work = number == last && !self.has_wrong_times;

@@ -127,10 +127,8 @@ impl TenantDrill {
         (0..2).try_for_each(|who| self.add(who))?;
         for _ in 0..actions {
             (0..2).try_for_each(|who| self.write(who))?;
-            let ((name, action), who) = (
-                ACTIONS[self.random.below(ACTIONS.len())],
-                self.random.below(2),
-            );
+            let (name, action) = ACTIONS[self.random.below(ACTIONS.len())];
+            let who = self.random.below(2);
             self.actions.push(name);
             self.commands.push(format!("# {name}"));
             action(self, who)?;
@@ -269,7 +267,8 @@ impl TenantDrill {
         self.count += 1;
         let key = STANDARD.encode(self.count.to_string());
         let put = self.call(self.tenants[who].home, who, "kv/put", &json!({"key": key}))?;
-        let (tenant, revision) = (&mut self.tenants[who], number(&put["header"]["revision"])?);
+        let tenant = &mut self.tenants[who];
+        let revision = number(&put["header"]["revision"])?;
         super::check_revision(std::mem::replace(&mut tenant.revision, revision), revision)?;
         tenant.keys.insert(key, revision);
         pause(Duration::from_millis(50));
@@ -279,7 +278,8 @@ impl TenantDrill {
     }
 
     fn check(&self, who: usize) -> Result<()> {
-        let (name, tenant) = (NAMES[who], &self.tenants[who]);
+        let name = NAMES[who];
+        let tenant = &self.tenants[who];
         let keys = self.read(tenant.home, who)?;
         ensure!(
             keys == tenant.keys,
@@ -300,7 +300,8 @@ impl TenantDrill {
     }
 
     fn add(&mut self, who: usize) -> Result<()> {
-        let (home, before) = (self.random.below(2), self.tenants[who].clone());
+        let home = self.random.below(2);
+        let before = self.tenants[who].clone();
         self.keyspace(home, "add", who, &format!("--client={}", NAMES[who]))?;
         self.tenants[who] = Tenant {
             home,
@@ -322,7 +323,8 @@ impl TenantDrill {
     fn restore_tenant(&mut self, who: usize) -> Result<()> {
         let (time, then) = self.marks[who][self.random.below(self.marks[who].len())].clone();
         self.await_backup(then.home)?;
-        let (home, is_same) = (self.tenants[who].home, then.life == self.tenants[who].life);
+        let home = self.tenants[who].home;
+        let is_same = then.life == self.tenants[who].life;
         let archive = format!("--archive=archive{}", then.home);
         for source in ["", &archive] {
             let options = format!("--at={time} --yes {source}");
@@ -397,7 +399,8 @@ impl TenantDrill {
     }
 
     fn restore_cluster(&mut self, who: usize) -> Result<()> {
-        let (time, cluster) = (self.start_and_kill_move(who)?, self.random.below(2));
+        let time = self.start_and_kill_move(who)?;
+        let cluster = self.random.below(2);
         self.await_backup(cluster)?;
         self.sites[cluster].kill_all();
         std::fs::remove_dir_all(self.sites[cluster].data(0))?;

@@ -40,7 +40,9 @@ pub fn page() -> Result<String> {
 }
 
 fn render(source: &str) -> Result<String> {
-    let (mut supported, mut ignored, mut rejected) = (String::new(), String::new(), String::new());
+    let mut supported = String::new();
+    let mut ignored = String::new();
+    let mut rejected = String::new();
     for (start, _) in source.match_indices("flag(\"") {
         let call = &source[start..];
         let literals = literals::find(call);
@@ -50,10 +52,12 @@ fn render(source: &str) -> Result<String> {
         let between = &call[default.offset + default.source.len()..help.offset];
         let words = between.split(|it: char| !it.is_alphabetic());
         let mut words = words.filter(|it| !it.is_empty());
-        let (name, default) = (code(&format!("--{}", name.source)), code(&default.value()));
+        let name = code(&format!("--{}", name.source));
+        let default = code(&default.value());
         let (kind, mark) = (words.next().zip(words.next()))
             .with_context(|| format!("{SOURCE}: {name} needs a kind and a mark"))?;
-        let (kind, help) = (kind.to_lowercase(), help.value());
+        let kind = kind.to_lowercase();
+        let help = help.value();
         match mark {
             "Served" => supported.push_str(&row(&[&name, &kind, &default, &help])),
             "Accepted" => ignored.push_str(&row(&[&name, &help])),

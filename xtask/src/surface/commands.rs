@@ -69,7 +69,9 @@ pub fn subcommands(help: &str) -> Vec<&str> {
 /// Returns the subcommands and the options in clap's long help.
 fn parse(help: &str) -> (Vec<&str>, Entries) {
     let mut options = Entries::new();
-    let (mut section, mut subject, mut positionals) = ("", String::new(), 0);
+    let mut section = "";
+    let mut subject = String::new();
+    let mut positionals = 0;
     for line in help.lines() {
         let text = line.trim_start();
         let first = text.split([' ', ',']).next().unwrap_or_default();

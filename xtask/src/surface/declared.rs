@@ -165,7 +165,9 @@ fn proto(text: &str) -> Entries {
         .lines()
         .map(|line| line.split("//").next().unwrap_or_default());
     let code = code.collect::<Vec<_>>().join(" ");
-    let (mut entries, mut package, mut scopes) = (Entries::new(), String::new(), Vec::new());
+    let mut entries = Entries::new();
+    let mut package = String::new();
+    let mut scopes = Vec::new();
     for statement in code.split_inclusive(['{', '}', ';']) {
         let text = statement
             .split(['[', '{', '}', ';'])

@@ -44,7 +44,8 @@ pub fn run(options: &Options) -> Result<()> {
         .map(str::to_owned)
         .collect();
     if let Some(release) = options.release {
-        let (source, program) = (release.source()?, release.program()?);
+        let source = release.source()?;
+        let program = release.program()?;
         let mut theirs = without_rust(&source, &program)?;
         // The first release offered no library API.
         if release.format >= 2 {

@@ -158,7 +158,8 @@ impl<'a> Walk<'a> {
     }
 
     fn visit(&mut self, key: &Key<'a>, path: &str, is_named: bool) {
-        let (name, item) = (key.0, self.item(key));
+        let name = key.0;
+        let item = self.item(key);
         let (kind, inner) = variant(&item["inner"]);
         self.named.insert(key.clone());
         let is_generated = item["span"]["filename"]

@@ -195,7 +195,8 @@ pub fn scripts_open_with_a_sentence() -> Result<Vec<Finding>> {
 /// Prints the number of assertions per thousand lines in `raft` and `storage`, for information.
 pub fn print_assertion_density() -> Result<()> {
     for folder in ["raft/src", "node/storage/src"] {
-        let (mut lines, mut assertions) = (0_usize, 0_usize);
+        let mut lines = 0_usize;
+        let mut assertions = 0_usize;
         for path in shell::files(folder, ".rs")? {
             let text = shell::read(&path)?;
             for line in without_tests(&text).lines() {

@@ -69,7 +69,8 @@ fn check(name: &str, text: &str) -> Vec<Finding> {
 /// Returns the paragraphs outside code blocks, each with its offset.
 fn paragraphs(text: &str) -> Vec<(usize, String)> {
     let mut found = vec![(0, String::new())];
-    let (mut end, mut is_code) = (0, false);
+    let mut end = 0;
+    let mut is_code = false;
     for line in text.split_inclusive('\n') {
         end += line.len();
         let is_fence = line.trim_start().starts_with("```");
@@ -111,7 +112,8 @@ fn terms(passage: &str) -> Vec<(usize, &'static str, &'static str)> {
     // Treat these characters as letters, so that a flag or a format argument is one word.
     let is_in_word = |letter: char| letter.is_alphanumeric() || "-_{}".contains(letter);
     let mut found = Vec::new();
-    let (mut is_code, mut previous) = (false, ' ');
+    let mut is_code = false;
+    let mut previous = ' ';
     for (offset, character) in passage.char_indices() {
         is_code ^= character == '`';
         let is_start = !is_code && character.is_alphabetic() && !is_in_word(previous);

@@ -92,7 +92,8 @@ impl Load {
         })?;
         let all = self.call(0, "kv/range", &json!({"key": "AA==", "range_end": "AA=="}))?;
         let stored = all["kvs"].as_array().into_iter().flatten().map(write_of);
-        let (stored, watched): (Writes, _) = (stored.collect::<Result<_>>()?, lock(&self.watched));
+        let stored: Writes = stored.collect::<Result<_>>()?;
+        let watched = lock(&self.watched);
         for (revision, key) in lock(&self.acknowledged).iter() {
             ensure!(
                 stored.get(revision) == Some(key),
@@ -143,7 +144,8 @@ impl Load {
 
     /// Tries the members in turn, starting with `first`.
     fn call(&self, first: usize, path: &str, body: &Value) -> Result<Value> {
-        let (mut slot, mut result) = (first, None);
+        let mut slot = first;
+        let mut result = None;
         let waited = wait::until(path, RETRY_TIMEOUT, || {
             slot += 1;
             result.insert(self.try_call(slot - 1, path, body)).is_ok()
@@ -181,7 +183,8 @@ impl Load {
 
     /// Watches all keys, and resumes on the next member whenever the stream ends.
     fn watch(&self) -> Result<()> {
-        let (mut next, mut progressed) = (2, wait::now());
+        let mut next = 2;
+        let mut progressed = wait::now();
         for slot in 0.. {
             let request = json!({"create_request": {"key": "AA==", "range_end": "AA==", "start_revision": next}});
             let mut response = self.members[slot % 3]

@@ -27,16 +27,15 @@ const MISSED_WRITES: usize = 700;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub fn run(release: Release) -> Result<()> {
-    let (old, new) = (release.program()?, cluster::quorate()?);
+    let old = release.program()?;
+    let new = cluster::quorate()?;
     let server = Server {
         program: old.clone(),
         more: FLAGS,
         ..new.clone()
     };
-    let (dir, archive) = (
-        shell::target().join("upgrade"),
-        shell::target().join("upgrade-archive"),
-    );
+    let dir = shell::target().join("upgrade");
+    let archive = shell::target().join("upgrade-archive");
     drop(std::fs::remove_dir_all(&archive));
     // Version 0.1.0 has no backup.
     let url = (release.version != "0.1.0").then(|| format!("file://{}", archive.display()));
@@ -155,10 +154,8 @@ fn check_old_binary_is_rejected(cluster: &mut Cluster, old: &Path, new: &Path) -
     wait::until("the old binary to exit", TIMEOUT, || {
         cluster.exit_status(0).is_some()
     })?;
-    let (code, log) = (
-        cluster.exit_status(0).and_then(|it| it.code()),
-        cluster.log(0),
-    );
+    let code = cluster.exit_status(0).and_then(|it| it.code());
+    let log = cluster.log(0);
     let log = &log[logged..];
     // Versions 0.1.0 and 0.1.1 log different messages for a data directory that is too new.
     let names_cause = log.contains("newer version") || log.contains("has on-disk format");

@@ -355,10 +355,8 @@ impl Cluster {
 
     /// Restores all Quorate members from a snapshot file, without bumping the revision.
     pub fn restore(&mut self, file: &str, token: &str) -> Result<()> {
-        let (server, token) = (
-            self.server.clone(),
-            format!("--initial-cluster-token={token}"),
-        );
+        let server = self.server.clone();
+        let token = format!("--initial-cluster-token={token}");
         self.restore_as(
             &server,
             &server.program,

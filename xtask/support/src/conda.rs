@@ -40,10 +40,8 @@ pub fn rust_program(name: &str, version: &str) -> Result<PathBuf> {
         return Ok(path);
     }
     let root = go::cache()?.join(format!("{name}-{version}"));
-    let (package, option) = (
-        format!("{name}@{version}"),
-        format!("--root={}", root.display()),
-    );
+    let package = format!("{name}@{version}");
+    let option = format!("--root={}", root.display());
     shell::run(
         "cargo",
         &["install", "--locked", "--debug", &option, &package],

@@ -59,7 +59,8 @@ fn crates() -> Result<Vec<Component>> {
     let mut components = Vec::new();
     for package in metadata["packages"].as_array().into_iter().flatten() {
         let field = |name: &str| package[name].as_str().unwrap_or_default().to_owned();
-        let (name, version) = (field("name"), field("version"));
+        let name = field("name");
+        let version = field("version");
         if !linked.contains(format!("{name} v{version}").as_str()) {
             continue;
         }
@@ -159,7 +160,8 @@ fn notices(components: &[Component]) -> String {
         }
     }
     let mut sections = Vec::from_iter(users.into_iter().map(|(text, titles)| {
-        let (rule, titles) = ("=".repeat(80), String::from_iter(titles));
+        let rule = "=".repeat(80);
+        let titles = String::from_iter(titles);
         format!("\n{rule}\n{titles}{rule}\n\n{text}\n")
     }));
     sections.sort();
@@ -195,7 +197,8 @@ mod tests {
     #[test]
     fn license_notices_cover_linked_crates_but_not_test_dependencies() {
         let components = crates().unwrap();
-        let (text, sbom) = (notices(&components), sbom(&components).to_string());
+        let text = notices(&components);
+        let sbom = sbom(&components).to_string();
         for name in ["ring", "tokio", "kube"] {
             assert!(text.contains(&format!("\n{name} ")), "{name}");
             assert!(sbom.contains(&format!("pkg:cargo/{name}@")), "{name}");

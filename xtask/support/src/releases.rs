@@ -77,7 +77,8 @@ impl Release {
     /// Returns the release's source tree, which is unpacked into the tools cache once.
     pub fn source(self) -> Result<PathBuf> {
         let directory = self.directory()?;
-        let (source, archive) = (directory.join("source"), directory.join("source.tar"));
+        let source = directory.join("source");
+        let archive = directory.join("source.tar");
         if !source.exists() || archive.exists() {
             std::fs::create_dir_all(&source)?;
             let file = archive.to_string_lossy();
@@ -92,7 +93,8 @@ impl Release {
     /// Returns the release's binary, which is built into the tools cache once.
     pub fn program(self) -> Result<PathBuf> {
         let directory = self.directory()?;
-        let (program, target) = (directory.join("quorate"), directory.join("target"));
+        let program = directory.join("quorate");
+        let target = directory.join("target");
         if !program.exists() {
             let manifest = format!(
                 "--manifest-path={}",

@@ -75,7 +75,8 @@ impl Site {
 
     /// Starts a member with more flags, and waits until its port is open.
     pub fn start(&mut self, member: usize, more: &str) -> Result<()> {
-        let (endpoint, log) = (self.endpoint(member), self.log_path(member));
+        let endpoint = self.endpoint(member);
+        let log = self.log_path(member);
         let line = format!(
             "node {} --listen-client-urls=http://{endpoint} --advertise-client-urls=http://{endpoint} \
              --listen-peer-urls={} {} {more}",

@@ -115,7 +115,8 @@ fn check(step: &Step, mut process: Command) -> Result<()> {
 }
 
 fn matches(shown: &str, printed: &str) -> bool {
-    let (shown, printed) = (normalize(shown), normalize(printed));
+    let shown = normalize(shown);
+    let printed = normalize(printed);
     shown.len() == printed.len() && shown.iter().zip(&printed).all(|(a, b)| line_matches(a, b))
 }
 

@@ -26,7 +26,8 @@ pub fn try_until(
     timeout: Duration,
     mut condition: impl FnMut() -> Result<bool>,
 ) -> Result<()> {
-    let (deadline, mut pause) = (now() + timeout, PAUSE_MIN);
+    let deadline = now() + timeout;
+    let mut pause = PAUSE_MIN;
     while !condition()? {
         ensure!(now() < deadline, timed_out(what, timeout));
         std::thread::sleep(pause);
@@ -64,7 +65,8 @@ mod tests {
 
     #[test]
     fn polling_stops_on_success_error_or_timeout() {
-        let (long, mut polls) = (Duration::from_secs(3600), 0);
+        let long = Duration::from_secs(3600);
+        let mut polls = 0;
         let third = || {
             polls += 1;
             polls == 3

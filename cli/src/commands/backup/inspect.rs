@@ -178,7 +178,8 @@ fn document(catalog: &Catalog) -> Value {
 }
 
 fn warnings(catalog: &Catalog) -> Vec<String> {
-    let (mut warnings, mut previous) = (Vec::new(), None::<(&Timeline, Point)>);
+    let mut warnings = Vec::new();
+    let mut previous = None::<(&Timeline, Point)>;
     let missing = catalog.missing_kept.iter();
     warnings.extend(missing.map(|it| format!("a kept snapshot lacks {it:?}")));
     if catalog.current().len() > 1 {
@@ -189,7 +190,8 @@ fn warnings(catalog: &Catalog) -> Vec<String> {
         );
     }
     for timeline in &catalog.timelines {
-        let (name, spans) = (catalog.short_name(timeline.name), timeline.spans());
+        let name = catalog.short_name(timeline.name);
+        let spans = timeline.spans();
         let misnamed = timeline.misnamed.iter();
         warnings.extend(misnamed.map(|it| format!("{it:?} has an invalid name and is ignored")));
         let broken = timeline.broken.iter();
@@ -226,7 +228,8 @@ fn warnings(catalog: &Catalog) -> Vec<String> {
 pub async fn verify(args: VerifyArgs, printer: &Printer) -> Result<(), Failure> {
     let opener = args.archive.access.opener(&args.archive.url)?;
     let verified = work("Verifying", move |observer| {
-        let (scratch, timeline) = (archive::scratch()?, args.timeline.as_deref());
+        let scratch = archive::scratch()?;
+        let timeline = args.timeline.as_deref();
         let to = scratch.destination();
         verify::verify(&opener()?, timeline, args.deep, to, observer)
     })
@@ -282,7 +285,8 @@ pub async fn prune(args: PruneArgs) -> Result<(), Failure> {
             shown(live.extent().1)
         )));
     }
-    let (timeline, kept) = (timeline.map(|it| it.name), args.kept.unwrap_or_default());
+    let timeline = timeline.map(|it| it.name);
+    let kept = args.kept.unwrap_or_default();
     let what = timeline.map_or(format!("the kept snapshot {kept:?}"), |name| {
         format!("timeline {name}")
     });

@@ -149,7 +149,8 @@ async fn status(common: &Common, printer: &Printer) -> Result<(), Failure> {
 
 async fn wait(common: &Common, request: WaitRequest, printer: &Printer) -> Result<(), Failure> {
     const WHAT: &str = "waiting for the backup";
-    let (client, limit) = (Client::new(common)?, common.timeout.unwrap_or(WAIT_DEFAULT));
+    let client = Client::new(common)?;
+    let limit = common.timeout.unwrap_or(WAIT_DEFAULT);
     let spinner = progress::spinner("Waiting for the upload");
     let channel = client.connect(WHAT).await?;
     let response = tokio::time::timeout(limit, api::backup(channel).wait(request)).await;
@@ -180,7 +181,8 @@ async fn keep(common: &Common, name: String, printer: &Printer) -> Result<(), Fa
     // The upload runs on one member, so every poll uses the same connection.
     let mut member = api::backup(client.connect(WHAT).await?);
     let token = RandomState::new().hash_one(&name);
-    let (request, mut bar) = (KeepRequest { name, token }, None);
+    let request = KeepRequest { name, token };
+    let mut bar = None;
     let kept = loop {
         let polled = tokio::time::timeout(common.client_timeout(), member.keep(request.clone()));
         let polled = polled.await.unwrap_or_else(|_| {
@@ -217,7 +219,8 @@ fn print(printer: &Printer, state: &State) -> Result<(), Failure> {
     };
     let text = |field: &str| Some(field.to_owned()).filter(|it| !it.is_empty());
     let time = |unix_ms: u64| (unix_ms > 0 && state.base_unix_ms > 0).then(|| shown(unix_ms));
-    let (from, to) = (time(state.first_unix_ms), time(state.last_unix_ms));
+    let from = time(state.first_unix_ms);
+    let to = time(state.last_unix_ms);
     let is_known = state.uploads || state.from_leader && state.health() != Health::Unspecified;
     let lag_seconds = is_known.then(|| Duration::from_millis(state.lag_ms).as_secs_f64());
     let json = json!({

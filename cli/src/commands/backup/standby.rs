@@ -22,8 +22,10 @@ pub async fn follow(
     to: Destination,
 ) -> Result<Restored, Failure> {
     let (requests, how) = promotion_requests()?;
-    let (url, opener) = (location.url().to_owned(), archive::patient(location));
-    let (first, into) = (Opener::clone(&opener), to.clone());
+    let url = location.url().to_owned();
+    let opener = archive::patient(location);
+    let first = Opener::clone(&opener);
+    let into = to.clone();
     let mut standby = archive::work("Restoring", move |observer| {
         let mut standby = Standby::new(into, url, timeline);
         standby.ensure_readable()?;
@@ -56,9 +58,12 @@ fn until_promoted(
 ) -> Result<(), Error> {
     let observer: Observer<'_> = &mut |_, _| check_interrupt();
     let revision = |standby: &Standby| standby.restored().map(|it| it.point.revision);
-    let (mut problem, mut was_warned, mut polls) = (None, false, 0_u32);
+    let mut problem = None;
+    let mut was_warned = false;
+    let mut polls = 0_u32;
     loop {
-        let (is_requested, before) = (wait(requests)?, revision(standby));
+        let is_requested = wait(requests)?;
+        let before = revision(standby);
         let result = opener().and_then(|archive| match is_requested {
             true => standby.catch_up(&archive, observer),
             false => standby.poll(&archive, Standby::is_base_check_due(polls), observer),

@@ -146,7 +146,8 @@ enum AuthVerb {
 }
 
 pub async fn run(args: AuthArgs, common: &Common) -> Result<(), Failure> {
-    let (client, printer) = (Client::new(common)?, Printer::new(common, Format::Simple));
+    let client = Client::new(common)?;
+    let printer = Printer::new(common, Format::Simple);
     match args.verb {
         AuthVerb::Enable => {
             let call = rpc!(auth.auth_enable(pb::AuthEnableRequest {}));
@@ -172,7 +173,8 @@ pub async fn run(args: AuthArgs, common: &Common) -> Result<(), Failure> {
 }
 
 pub async fn user(args: UserArgs, common: &Common) -> Result<(), Failure> {
-    let (client, printer) = (Client::new(common)?, Printer::new(common, Format::Simple));
+    let client = Client::new(common)?;
+    let printer = Printer::new(common, Format::Simple);
     let hashed_password = String::new();
     match args.verb {
         UserVerb::Add { name, no_password } => {
@@ -232,7 +234,8 @@ pub async fn user(args: UserArgs, common: &Common) -> Result<(), Failure> {
 }
 
 pub async fn role(args: RoleArgs, common: &Common) -> Result<(), Failure> {
-    let (client, printer) = (Client::new(common)?, Printer::new(common, Format::Simple));
+    let client = Client::new(common)?;
+    let printer = Printer::new(common, Format::Simple);
     match args.verb {
         RoleVerb::Add { name } => {
             let request = pb::AuthRoleAddRequest { name };
@@ -288,7 +291,8 @@ pub async fn role(args: RoleArgs, common: &Common) -> Result<(), Failure> {
 
 fn show(permission: &authpb::Permission, printer: &Printer) -> (Vec<String>, Value) {
     let access = permission.perm_type().as_str_name().to_lowercase();
-    let (key, range_end) = (&permission.key, &permission.range_end);
+    let key = &permission.key;
+    let range_end = &permission.range_end;
     let json = json!({"access": access, "key": escaped(key), "range_end": escaped(range_end)});
     let range = KeyRange::new(key, range_end);
     // In a pipe, print the range's start and end instead of its prefix, for scripts to parse.

@@ -147,7 +147,8 @@ pub async fn run(args: BenchArgs, common: &Common) -> Result<(), Failure> {
         Subject::Cluster => cluster(&Client::new(common)?, args.duration).await?,
     };
     let row = |figure: &Figure| {
-        let (unit, bound) = (figure.unit, figure.bound);
+        let unit = figure.unit;
+        let bound = figure.bound;
         let measured = format!("{:.2} {unit}", figure.value);
         let needed = format!("{} {bound} {unit}", if unit == "ms" { "≤" } else { "≥" });
         let verdict = if figure.is_good() { "ok" } else { "TOO SLOW" };
@@ -178,7 +179,8 @@ async fn timed<E>(
     times_max: usize,
     mut work: impl AsyncFnMut(usize) -> Result<(), E>,
 ) -> Result<Vec<Duration>, E> {
-    let (end, mut times) = (Instant::now() + duration, Vec::new());
+    let end = Instant::now() + duration;
+    let mut times = Vec::new();
     while times.is_empty() || Instant::now() < end && times.len() < times_max {
         let began = Instant::now();
         work(times.len()).await?;
@@ -260,7 +262,9 @@ async fn network(address: &str, duration: Duration) -> io::Result<Vec<Figure>> {
         --heartbeat-interval to the p99 and --election-timeout to ten times that.";
     let names = ["round trip, median", "round trip, p99"];
     let trips = Figure::times(names, times, 50.0, remedy);
-    let (mut stream, block, began) = (connect(SINK).await?, vec![SINK; MIB / 16], Instant::now());
+    let mut stream = connect(SINK).await?;
+    let block = vec![SINK; MIB / 16];
+    let began = Instant::now();
     let blocks = timed(duration, 1 << 14, async |_| stream.write_all(&block).await).await?;
     stream.shutdown().await?;
     stream.read_u8().await?;
@@ -295,7 +299,8 @@ async fn cluster(client: &Client, duration: Duration) -> Result<Vec<Figure>, Fai
     let measured = async {
         let alone = timed(duration, REQUESTS_MAX, async |_| put(0).await).await?;
         let reads = timed(duration, REQUESTS_MAX, get).await?;
-        let (put, began) = (&put, Instant::now());
+        let put = &put;
+        let began = Instant::now();
         let clients = (0..CLIENTS).map(|of| {
             timed(duration, REQUESTS_MAX / CLIENTS, async move |_| {
                 put(of).await

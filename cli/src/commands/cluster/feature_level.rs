@@ -78,7 +78,8 @@ async fn raise(client: &Client, printer: &Printer) -> Result<(), Failure> {
             .map_err(explain)
     };
     let raised = client.write("raising the feature level", call).await?;
-    let (from, to) = (raised.previous_level, raised.feature_level);
+    let from = raised.previous_level;
+    let to = raised.feature_level;
     match printer.format() {
         Format::Json => printer.json(&json!({"previous_level": from, "feature_level": to})),
         Format::Table | Format::Simple if from == to => printer.line(format!(
@@ -126,7 +127,8 @@ fn summary(versions: &VersionsResponse) -> String {
         Some(0) => " It rises as soon as every member is connected to the leader.".to_owned(),
         Some(seconds @ ..60) => format!(" It rises in {seconds}s. Until then you can roll back."),
         Some(seconds) => {
-            let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
+            let hours = seconds / 3600;
+            let minutes = seconds / 60 % 60;
             format!(" It rises in {hours}h{minutes:02}m. Until then you can roll back.")
         }
         None if supports_more || level < LATEST_FEATURE_LEVEL => {

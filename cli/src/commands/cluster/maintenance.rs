@@ -68,9 +68,11 @@ pub struct HashkvArgs {
 pub async fn alarm(args: &AlarmArgs, common: &Common) -> Result<(), Failure> {
     let client = Client::new(common)?;
     let list = rpc!(maintenance.alarm(AlarmRequest::default()));
-    let (mut rows, mut records) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut records = Vec::new();
     for raised in client.read("alarms", list).await?.alarms {
-        let (member, name) = (hex(raised.member_id), raised.alarm().as_str_name());
+        let member = hex(raised.member_id);
+        let name = raised.alarm().as_str_name();
         if args.command == AlarmCommand::Disarm {
             let request = AlarmRequest {
                 action: AlarmAction::Deactivate.into(),
@@ -108,8 +110,10 @@ pub async fn hashkv(args: &HashkvArgs, common: &Common) -> Result<(), Failure> {
         Some(revision) => (members, revision),
         None => common_revision(members, &mut failures).await,
     };
-    let (mut rows, mut records) = (Vec::new(), Vec::new());
-    let (mut by_compaction, mut differ) = (BTreeMap::new(), false);
+    let mut rows = Vec::new();
+    let mut records = Vec::new();
+    let mut by_compaction = BTreeMap::new();
+    let mut differ = false;
     for member in members {
         let call = rpc!(maintenance.hash_kv(HashKvRequest { revision }));
         let answer = member.read(&format!("revision {revision}"), call).await;
@@ -117,7 +121,8 @@ pub async fn hashkv(args: &HashkvArgs, common: &Common) -> Result<(), Failure> {
             continue;
         };
         let endpoint = member.endpoints().to_string();
-        let (hash, compacted) = (answer.hash, answer.compact_revision);
+        let hash = answer.hash;
+        let compacted = answer.compact_revision;
         differ |= *by_compaction.entry(compacted).or_insert(hash) != hash;
         records.push(json!({
             "endpoint": endpoint, "hash": hash, "revision": revision, "compacted": compacted,

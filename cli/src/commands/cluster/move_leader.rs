@@ -40,7 +40,8 @@ pub async fn run(args: &MoveLeaderArgs, common: &Common) -> Result<(), Failure> 
             .await?;
     }
     let printer = Printer::new(common, Format::Simple);
-    let (from, to) = (hex(leader), hex(target_id));
+    let from = hex(leader);
+    let to = hex(target_id);
     match printer.format() {
         Format::Json => printer.json(&json!({ "from": from, "to": to })),
         _ if from == to => printer.line(format!("member {to} is already the leader")),

@@ -50,7 +50,8 @@ pub async fn run(args: BlameArgs, common: &Common) -> Result<(), Failure> {
             shown(&key)
         )));
     };
-    let (mut text, mut authors) = (String::new(), Vec::new());
+    let mut text = String::new();
+    let mut authors = Vec::new();
     for change in life.into_iter().rev() {
         let kv = read(&client, &key, change.revision.max(history.compact_revision)).await?;
         let next = kv.as_ref().map(readable).unwrap_or_default();
@@ -65,7 +66,8 @@ pub async fn run(args: BlameArgs, common: &Common) -> Result<(), Failure> {
     }
     // Let the diff library split the lines, because it also ends a line at a lone carriage return.
     let whole = of_lines("", &text);
-    let (mut rows, mut objects) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut objects = Vec::new();
     for (text, change) in whole.iter_all_changes().zip(authors) {
         let is_boundary = change == oldest && oldest.version > 1;
         let text = text.value().trim_end_matches('\n');

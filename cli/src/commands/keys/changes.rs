@@ -73,7 +73,8 @@ impl Scan {
         range: &KeyRange,
         revision: i64,
     ) -> Result<Self, Failure> {
-        let (page, next) = (VecDeque::new(), Some(range.key.clone()));
+        let page = VecDeque::new();
+        let next = Some(range.key.clone());
         Ok(Self {
             count: scratch
                 .range(range.key.clone(), range.range_end.clone(), 1)?
@@ -226,7 +227,8 @@ pub async fn compare(
     mut after: impl Source,
     mut take: impl FnMut(Change) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let (mut old, mut new) = (before.next().await?, after.next().await?);
+    let mut old = before.next().await?;
+    let mut new = after.next().await?;
     loop {
         let (key, order) = match (&old, &new) {
             (None, None) => return Ok(()),

@@ -111,14 +111,16 @@ async fn states(
 }
 
 pub async fn diff(args: DiffArgs, common: &Common) -> Result<(), Failure> {
-    let (printer, client) = (Printer::endless(common)?, Client::new(common)?);
+    let printer = Printer::endless(common)?;
+    let client = Client::new(common)?;
     let range = range(&args.key, args.prefix)?;
     let (then, now) = states(&client, &range, args.from, args.to).await?;
     changes::compare(then, now, |change| difference::print(&printer, &change)).await
 }
 
 pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
-    let (printer, client) = (Printer::new(common, Format::Simple), Client::new(common)?);
+    let printer = Printer::new(common, Format::Simple);
+    let client = Client::new(common)?;
     let range = range(&args.key, args.prefix)?;
     if args.to.is_none() && args.archive.has_many_points() {
         return Err(Failure::usage(

@@ -56,8 +56,10 @@ pub struct ListArgs {
 }
 
 pub async fn run(args: ListArgs, common: &Common) -> Result<(), Failure> {
-    let (client, printer) = (Client::new(common)?, Printer::new(common, Format::Simple));
-    let (range, keys_only) = (KeyRange::prefix(args.prefix.as_bytes()), !args.values);
+    let client = Client::new(common)?;
+    let printer = Printer::new(common, Format::Simple);
+    let range = KeyRange::prefix(args.prefix.as_bytes());
+    let keys_only = !args.values;
     let what = described(&range);
     let when = match args.at.unwrap_or(When::Unchecked(args.rev)) {
         // The check needs a quorum.
@@ -66,7 +68,8 @@ pub async fn run(args: ListArgs, common: &Common) -> Result<(), Failure> {
     };
     let mut scan = when.scan(&client, &range).await?;
     (scan.keys_only, scan.serializable) = (keys_only, args.serializable);
-    let (mut all, explain) = (RangeResponse::default(), client.explain(&what));
+    let mut all = RangeResponse::default();
+    let explain = client.explain(&what);
     let limit = Some(args.limit).filter(|limit| *limit != 0);
     for _ in 0..limit.unwrap_or(i64::MAX) {
         match scan.next().await.map_err(&explain)? {

@@ -65,7 +65,8 @@ pub async fn run(args: PutArgs, common: &Common) -> Result<(), Failure> {
         }
     };
     let what = format!("key {}", shown(&key));
-    let (mut client, mut lease) = (Client::new(common)?, args.lease.unwrap_or(0));
+    let mut client = Client::new(common)?;
+    let mut lease = args.lease.unwrap_or(0);
     if args.ttl == Some(0) {
         return Err(Failure::usage(
             "--ttl must be above 0. Omit it for a key that never expires.",

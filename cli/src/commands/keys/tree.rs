@@ -99,7 +99,8 @@ impl Folder {
         limit: u32,
         read: impl AsyncFn(&Client, ChildrenRequest) -> Result<Page, Failure>,
     ) -> Result<Page, Failure> {
-        let (client, prefix) = (Client::new(common)?, self.prefix.as_bytes());
+        let client = Client::new(common)?;
+        let prefix = self.prefix.as_bytes();
         let range = KeyRange::prefix(prefix);
         let mut scan = self.at.when().scan(&client, &range).await?;
         let mut pages = Vec::new();
@@ -211,7 +212,8 @@ async fn total(client: &Client, request: &ChildrenRequest) -> Result<Page, Failu
     let before = request
         .prefix
         .slice(..request.prefix.len().saturating_sub(1));
-    let (mut revision, mut from) = (request.revision, *last_bytes.start());
+    let mut revision = request.revision;
+    let mut from = *last_bytes.start();
     loop {
         let one = ChildrenRequest {
             prefix: before.clone(),

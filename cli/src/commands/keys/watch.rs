@@ -47,8 +47,10 @@ pub struct WatchArgs {
 }
 
 pub async fn run(args: WatchArgs, common: &Common) -> Result<(), Failure> {
-    let (range, printer) = (args.range.keys()?, Printer::endless(common)?);
-    let (client, what) = (Client::new(common)?, described(&range));
+    let range = args.range.keys()?;
+    let printer = Printer::endless(common)?;
+    let client = Client::new(common)?;
+    let what = described(&range);
     let request = WatchCreateRequest {
         key: range.key,
         range_end: range.range_end,
@@ -56,13 +58,15 @@ pub async fn run(args: WatchArgs, common: &Common) -> Result<(), Failure> {
         prev_kv: args.prev_kv || args.diff,
         ..WatchCreateRequest::default()
     };
-    let (explain, mut left) = (client.explain(&what), args.count.unwrap_or(u64::MAX));
+    let explain = client.explain(&what);
+    let mut left = args.count.unwrap_or(u64::MAX);
     let mut watch = client.api.watch(request).await.map_err(&explain)?;
     loop {
         for event in watch.next().await.map_err(&explain)? {
             if args.diff {
                 let key = event.kv.clone().unwrap_or_default().key;
-                let (before, after) = (event.prev_kv, event.kv.filter(|kv| kv.version > 0));
+                let before = event.prev_kv;
+                let after = event.kv.filter(|kv| kv.version > 0);
                 difference::print(&printer, &Change { key, before, after })?;
             } else {
                 print(&printer, &event)?;

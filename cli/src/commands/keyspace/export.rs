@@ -35,7 +35,8 @@ pub struct ExportArgs {
 }
 
 pub async fn run(args: ExportArgs, common: &Common) -> Result<(), Failure> {
-    let (name, file) = (args.keyspace.name, args.file);
+    let name = args.keyspace.name;
+    let file = args.file;
     // Report an invalid path before the slow export starts.
     drop(Part::new(&file).map_err(|error| failed(&file, &error))?);
     let mut client = Client::new(&patient(common))?;
@@ -52,7 +53,8 @@ pub async fn run(args: ExportArgs, common: &Common) -> Result<(), Failure> {
     });
     let spinner = progress::spinner("Reading the keyspace");
     while from.is_some() {
-        let (name, revision) = (name.clone(), listed.revision);
+        let name = name.clone();
+        let revision = listed.revision;
         let request = pb::ExportRequest {
             name,
             revision,
@@ -72,7 +74,8 @@ pub async fn run(args: ExportArgs, common: &Common) -> Result<(), Failure> {
         from = read.next;
     }
     drop(spinner);
-    let (target, revision) = (file.clone(), listed.revision.cast_unsigned());
+    let target = file.clone();
+    let revision = listed.revision.cast_unsigned();
     let job = move |observer: Observer<'_>| {
         let scratch = archive::scratch()?;
         Ok(match spool.finish(scratch.destination(), revision) {

@@ -65,7 +65,8 @@ pub struct ImportArgs {
 }
 
 pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
-    let (name, client) = (&*args.keyspace.name, Client::new(&patient(common))?);
+    let name = &*args.keyspace.name;
+    let client = Client::new(&patient(common))?;
     let listed = list(&client, name).await?;
     require_level(&listed, "an import")?;
     if listed
@@ -116,7 +117,8 @@ pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
         return Err(failure.and(&target.discard().await));
     }
     warn_if_full(&find(&target.client, name).await?);
-    let (keys, leases) = (reader.keys_total() as usize, reader.leases_total() as usize);
+    let keys = reader.keys_total() as usize;
+    let leases = reader.leases_total() as usize;
     eprintln!(
         "Imported {} and {} of revision {}.",
         counted(keys, "key"),
@@ -277,8 +279,11 @@ impl Target<'_> {
             })
             .await?;
         }
-        let (prefix, _spinner) = (stored_prefix(self.name), progress::spinner("Importing"));
-        let (mut page, mut bytes, mut from) = (pb::Page::default(), 0, Some(vec![0]));
+        let prefix = stored_prefix(self.name);
+        let _spinner = progress::spinner("Importing");
+        let mut page = pb::Page::default();
+        let mut bytes = 0;
+        let mut from = Some(vec![0]);
         while let Some(key) = from {
             let found = scratch.range(key.into(), vec![0].into(), READ_KEYS)?;
             from = found

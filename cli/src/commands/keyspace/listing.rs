@@ -21,7 +21,8 @@ pub fn tombstones(printer: &Printer, all: &[pb::Tombstone]) -> Result<(), Failur
 
 pub fn warn_if_full(keyspace: &pb::Keyspace) {
     if keyspace.stage() == pb::Stage::Active && !keyspace.full_reason.is_empty() {
-        let (name, why) = (&keyspace.name, printable(&keyspace.full_reason));
+        let name = &keyspace.name;
+        let why = printable(&keyspace.full_reason);
         eprintln!("Warning: keyspace {name} rejects writes, because {why}.");
     }
 }

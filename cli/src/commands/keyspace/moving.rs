@@ -101,11 +101,13 @@ fn begun_copy<'a>(from: &pb::ListResponse, to: &'a pb::ListResponse) -> Option<&
 
 pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
     let common = patient(common);
-    let (name, mut source) = (args.keyspace.name, Client::new(&common)?);
+    let name = args.keyspace.name;
+    let mut source = Client::new(&common)?;
     let (mut target, endpoints) = client_of(&args.to, &common)?;
     routes::check_endpoints(&endpoints)
         .map_err(|why| Failure::usage(format!("context {}: {why}.", args.to)))?;
-    let (from, to) = (list(&source, &name).await?, list(&target, &name).await?);
+    let from = list(&source, &name).await?;
+    let to = list(&target, &name).await?;
     if from.cluster_id == to.cluster_id {
         return Err(Failure::usage(
             "the source and the target have the same cluster ID. Select the source with --context \
@@ -156,7 +158,8 @@ pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
 
 /// Makes this cluster serve a keyspace whose move is stuck, without contacting the other cluster.
 pub async fn activate(client: &Client, name: &str, known: i64) -> Result<(), Failure> {
-    let (keyspace, cluster) = (find(client, name).await?, list(client, name).await?);
+    let keyspace = find(client, name).await?;
+    let cluster = list(client, name).await?;
     let why = match keyspace.stage() {
         Stage::Active => Some("is already active"),
         Stage::Frozen => Some("is frozen for a moment. It serves again unless its move finishes"),
@@ -199,7 +202,8 @@ async fn drive(
     source: &mut Client,
     target: &mut Client,
 ) -> Result<Outcome, Failure> {
-    let (bar, mut told) = (progress::bytes("Copying", 0), String::new());
+    let bar = progress::bytes("Copying", 0);
+    let mut told = String::new();
     let show = |copied, total| {
         bar.set_length(total);
         bar.set_position(copied);

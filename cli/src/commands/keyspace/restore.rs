@@ -52,7 +52,8 @@ pub struct RestoreArgs {
 }
 
 pub async fn run(args: RestoreArgs, common: &Common) -> Result<(), Failure> {
-    let (client, name) = (Client::new(common)?, &args.keyspace.name);
+    let client = Client::new(common)?;
+    let name = &args.keyspace.name;
     args.at.check_is_past()?;
     let mut listed = list(&client, name).await?;
     let keyspace = listed.keyspaces.pop().ok_or_else(|| {
@@ -235,7 +236,9 @@ fn check_same_tenant(
     then: &mut Scan,
     accepts_other: bool,
 ) -> Result<(), Failure> {
-    let (name, revision, has_moved) = (&keyspace.name, then.revision, keyspace.arrived_by != 0);
+    let name = &keyspace.name;
+    let revision = then.revision;
+    let has_moved = keyspace.arrived_by != 0;
     let identity = then
         .archive()
         .map(|it| it.keyspace_identity(name))

@@ -55,7 +55,9 @@ fn parse_partition(text: &str) -> Result<(String, pb::Partition), String> {
 }
 
 pub async fn route(args: RouteArgs, common: &Common) -> Result<(), Failure> {
-    let (name, mut clients, mut wanted) = (args.keyspace.name, Vec::new(), Vec::new());
+    let name = args.keyspace.name;
+    let mut clients = Vec::new();
+    let mut wanted = Vec::new();
     for (context, partition) in args.partitions {
         let (client, endpoints) = client_of(&context, common)?;
         clients.push(client);
@@ -94,7 +96,8 @@ async fn previous_routes(
         prefixes: Vec::new(),
         ..routed.clone()
     };
-    let (mut before, mut clusters) = (Vec::from_iter(wanted.iter().map(unrouted)), BTreeSet::new());
+    let mut before = Vec::from_iter(wanted.iter().map(unrouted));
+    let mut clusters = BTreeSet::new();
     let mut new = Vec::new();
     for (client, partition) in clients.iter().zip(wanted) {
         let rejected = |why: String| {

@@ -8,11 +8,13 @@ use quorate_api::etcdserverpb::StatusRequest;
 use serde_json::json;
 
 pub async fn show(common: &Common) -> Result<(), Failure> {
-    let (mut rows, mut documents) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut documents = Vec::new();
     for (name, client) in Client::new(common)?.router().await?.partitions() {
         let call = rpc!(maintenance.status(StatusRequest {}));
         let status = Client::of(client).read("reading the usage", call).await?;
-        let (used, quota) = (status.db_size_in_use, status.db_size_quota.max(0));
+        let used = status.db_size_in_use;
+        let quota = status.db_size_quota.max(0);
         let limit = if quota > 0 {
             size(quota)
         } else {

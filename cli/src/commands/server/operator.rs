@@ -94,7 +94,8 @@ fn print(printer: &Printer, file: &str, checked: &Checked) -> Result<(), Failure
         for warning in &cluster.warnings {
             printer.line(format!("warning: {warning}"))?;
         }
-        let (name, count) = (&cluster.name, cluster.replicas);
+        let name = &cluster.name;
+        let count = cluster.replicas;
         let noun = if count == 1 { "member" } else { "members" };
         printer.line(format!("{file}: cluster {name:?}, {count} {noun}"))?;
     }

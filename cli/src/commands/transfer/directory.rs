@@ -98,7 +98,8 @@ fn check(folder: &Path, change: &Change) -> io::Result<()> {
     let before = change.before.as_ref().map(|kv| &kv.value[..]);
     let read = parent(folder, &change.key, false).and_then(|(parent, name)| {
         let file = File::from(openat(parent, name, READ, Mode::empty())?);
-        let (mut bytes, len) = (Vec::new(), before.unwrap_or_default().len() as u64);
+        let mut bytes = Vec::new();
+        let len = before.unwrap_or_default().len() as u64;
         file.take(len + 1).read_to_end(&mut bytes).map(|_| bytes)
     });
     let is_link = |why: &io::Error| Errno::from_io_error(why) == Some(Errno::LOOP);

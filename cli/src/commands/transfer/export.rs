@@ -48,7 +48,8 @@ pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
         Some(scan) => scan,
         None => Scan::new(&Client::new(common)?, &range, args.at.when()).await?,
     };
-    let (revision, count) = (scan.revision, scan.count);
+    let revision = scan.revision;
+    let count = scan.count;
     printer.json(&json!({"revision": revision, "keys": count}))?;
     let mut bar = None;
     let shown_from = progress::output_delay().map(|delay| Instant::now() + delay);

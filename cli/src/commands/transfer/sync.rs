@@ -118,7 +118,9 @@ fn list(
 ) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        let (path, kind, name) = (entry.path(), entry.file_type()?, entry.file_name());
+        let path = entry.path();
+        let kind = entry.file_type()?;
+        let name = entry.file_name();
         let within = [prefix, name.as_bytes()].concat();
         let stays_within = |root| path.canonicalize().is_ok_and(|it| it.starts_with(root));
         if name.as_bytes().starts_with(b".") {
@@ -164,7 +166,8 @@ impl Source for Entries {
             })),
             Self::Files(files) => {
                 let read = |(name, path): (Vec<u8>, PathBuf)| {
-                    let (key, value) = (name.into(), read_file(&path)?.into());
+                    let key = name.into();
+                    let value = read_file(&path)?.into();
                     Ok(KeyValue {
                         key,
                         value,
@@ -190,8 +193,10 @@ pub async fn run(args: SyncArgs, common: &Common) -> Result<(), Failure> {
         (Place::Keys(..), Place::Keys(..)) => false,
         _ => true,
     };
-    let (mut all, mut unnamed) = (Vec::new(), Vec::new());
-    let (present, wanted) = (to.entries(true).await?, from.entries(false).await?);
+    let mut all = Vec::new();
+    let mut unnamed = Vec::new();
+    let present = to.entries(true).await?;
+    let wanted = from.entries(false).await?;
     let bar = progress::keys("Comparing", present.len() + wanted.len());
     changes::compare(
         Counted(present, &bar),

@@ -19,10 +19,8 @@ const ARCHIVES: [(&str, u32); 2] = [
 ];
 
 fn unpack() -> Shell {
-    let (sh, fixture) = (
-        Shell::new(),
-        shell::root().join("node/fixtures/archive-1.tar.gz"),
-    );
+    let sh = Shell::new();
+    let fixture = shell::root().join("node/fixtures/archive-1.tar.gz");
     let args = [
         "-xzf",
         &fixture.to_string_lossy(),
@@ -96,10 +94,8 @@ fn restore_error_names_the_damaged_missing_or_renamed_backup_object() {
         .rfind(|it| it.to_string_lossy().contains("/log/"));
     assert_eq!(objects.len(), 6);
     for path in &objects {
-        let (bytes, name) = (
-            fs::read(path).unwrap(),
-            path.file_name().unwrap().to_str().unwrap(),
-        );
+        let bytes = fs::read(path).unwrap();
+        let name = path.file_name().unwrap().to_str().unwrap();
         let mut flipped = bytes.clone();
         flipped[bytes.len() / 2] ^= 1;
         for damaged in [&flipped[..], &bytes[..bytes.len() - 1], &[]] {

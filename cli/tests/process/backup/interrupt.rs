@@ -13,7 +13,8 @@ fn entries(sh: &Shell) -> Vec<PathBuf> {
 
 #[test]
 fn an_interrupted_restore_of_a_file_leaves_no_directory() {
-    let (mut sh, cluster) = (Shell::new(), Cluster::start_with(""));
+    let mut sh = Shell::new();
+    let cluster = Cluster::start_with("");
     sh.endpoints = cluster.endpoints();
     sh.ok("put a 1");
     sh.ok("snapshot save file.db");

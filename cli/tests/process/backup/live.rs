@@ -69,7 +69,8 @@ pub(super) fn leader(cluster: &Cluster) -> usize {
 fn backup_stays_continuous_and_restorable_when_leaders_are_killed() {
     let mut sh = Shell::new();
     let server = s3::Embedded::start(None).unwrap();
-    let (url, old_key) = (format!("s3://{}/orders", s3::BUCKET), random_key());
+    let url = format!("s3://{}/orders", s3::BUCKET);
+    let old_key = random_key();
     let access = format!(
         "--backup-endpoint={} --backup-credentials={} --backup-key-file={}",
         server.endpoint,
@@ -92,7 +93,8 @@ fn backup_stays_continuous_and_restorable_when_leaders_are_killed() {
         if round == 0 {
             sh.write("keys", &(random_key() + &old_key));
         }
-        let (victim, before) = (leader(&cluster), writers.acknowledged());
+        let victim = leader(&cluster);
+        let before = writers.acknowledged();
         cluster.kill(victim);
         wait_for("more writes", || writers.acknowledged() >= before + 100);
         cluster.spawn(victim);
@@ -101,7 +103,8 @@ fn backup_stays_continuous_and_restorable_when_leaders_are_killed() {
     writers.stop();
     sh.ok("backup wait");
 
-    let (archive, source) = (format!("{url} {access}"), sh.export(""));
+    let archive = format!("{url} {access}");
+    let source = sh.export("");
     let list = || sh.json(&format!("backup list {archive}"))["timelines"].take();
     wait_for("a base with the new key", || {
         list()[0]["bases"].as_u64() >= Some(2)
@@ -109,7 +112,8 @@ fn backup_stays_continuous_and_restorable_when_leaders_are_killed() {
     let timelines = list();
     assert_eq!(timelines.as_array().unwrap().len(), 1, "{timelines}");
     // Each key is written once, so filtering the final state by revision gives any earlier state.
-    let (last, targets) = (source.len() + 1, (5 * rounds()).div_ceil(2));
+    let last = source.len() + 1;
+    let targets = (5 * rounds()).div_ceil(2);
     for revision in (0..targets).map(|number| 1 + (number * 7919 + last / 2) % last) {
         let is_earlier = |kv: &&Value| kv["mod_revision"].as_u64() <= Some(revision as u64);
         let restored = sh.export(&format!("--at {revision} --archive {archive}"));

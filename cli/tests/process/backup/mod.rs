@@ -71,7 +71,8 @@ impl Shell {
     /// Asserts that a command fails with this text, and that it leaves no file behind.
     fn fails(&self, line: &str, text: &str) {
         let entries = || std::fs::read_dir(&self.dir).expect("it exists").count();
-        let (before, output) = (entries(), self.output(line));
+        let before = entries();
+        let output = self.output(line);
         let message = String::from_utf8_lossy(&output.stderr);
         assert!(
             !output.status.success() && message.contains(text),

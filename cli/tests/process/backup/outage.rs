@@ -30,8 +30,9 @@ fn wait_for_problem(sh: &Shell, health: &str, text: &str) {
 
 /// Overwrites a large value and compacts until the member discards data that is not backed up yet.
 fn overflow_the_hold(sh: &Shell, port: u16) {
-    let (body, mut shrinks, mut bytes) =
-        (format!("{{\"value\":\"{}\"}}", "x".repeat(1 << 20)), 0, 0.0);
+    let body = format!("{{\"value\":\"{}\"}}", "x".repeat(1 << 20));
+    let mut shrinks = 0;
+    let mut bytes = 0.0;
     while shrinks < 3 {
         let (status, response) = http(port, "PUT", "/key/large", &body).expect("a response");
         assert_eq!(status, 200, "{response}");
@@ -63,7 +64,8 @@ fn certificates() -> ([String; 2], String) {
 
 #[test]
 fn bucket_failures_never_stop_writes_and_only_long_ones_break_the_backup() {
-    let (mut sh, port) = (Shell::new(), free_ports());
+    let mut sh = Shell::new();
+    let port = free_ports();
     let (pair, other) = certificates();
     let server = s3::Embedded::start(Some(&pair)).unwrap();
     let archive = format!(

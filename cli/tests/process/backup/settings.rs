@@ -63,7 +63,8 @@ fn member_without_the_key_uploads_nothing_until_an_administrator_ends_the_encryp
 fn member_that_missed_a_rotation_never_uses_the_retired_key() {
     let mut sh = Shell::new();
     let url = format!("--backup-url=file://{}", sh.path("archive").display());
-    let (old, new) = (random_key(), random_key());
+    let old = random_key();
+    let new = random_key();
     let flags = format!(
         "{url} --backup-interval=1m --backup-key-file={}",
         sh.write("keys", &old)

@@ -30,7 +30,8 @@ fn one_tenant_is_restored_while_its_neighbor_keeps_writing() {
         admin.add_keyspace(name, json!({})).unwrap();
     }
     sh.ok(&format!("backup wait {ROOT}"));
-    let (written, is_over) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let written = AtomicUsize::new(0);
+    let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let _stop = Stop(&is_over);
         scope.spawn(|| {

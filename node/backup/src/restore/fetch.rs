@@ -74,7 +74,8 @@ impl Fetch {
             && self.started.iter().map(|(.., bytes)| bytes).sum::<u64>() < BYTES_MAX
             && let Some((name, bytes)) = self.waiting.pop_front()
         {
-            let (archive, (done, download)) = (self.archive.clone(), oneshot::channel());
+            let archive = self.archive.clone();
+            let (done, download) = oneshot::channel();
             self.started
                 .push_back((download, name.clone(), bytes.min(BYTES_MAX)));
             // Ignore a send error: the receiver is gone if the restore has failed.

@@ -263,7 +263,8 @@ struct Job<'a> {
 
 impl Job<'_> {
     fn run(mut self) {
-        let (restorer, generation) = (self.restorer, self.generation);
+        let restorer = self.restorer;
+        let generation = self.generation;
         let update = |change: &mut dyn FnMut(&mut Progress)| {
             let mut state = restorer.state.lock();
             let is_current = state.generation == generation;

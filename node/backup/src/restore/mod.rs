@@ -387,7 +387,8 @@ impl Copy {
         );
         let mut access_changes = Vec::new();
         for (number, log) in (1..).zip(logs) {
-            let (name, at) = (log.name(folder), self.restored.point);
+            let name = log.name(folder);
+            let at = self.restored.point;
             let content = fetch.next(meter)?.unwrap_or_default();
             let records = records(archive, &name, &content)?;
             let slice = replay::slice(log, &records, at, target, number == logs.len());

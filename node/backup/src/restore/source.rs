@@ -97,7 +97,8 @@ impl Source {
             self.highest_revision,
             self.known.map(|it| it.to_string()).unwrap_or_default()
         );
-        let (path, next) = (format!("{dir}/{FILE}"), format!("{dir}/{FILE}.new"));
+        let path = format!("{dir}/{FILE}");
+        let next = format!("{dir}/{FILE}.new");
         remove_tree(disk, &next)?;
         let file = disk.open(&next, OpenMode::CreateNew)?;
         file.write_all_at(text.as_bytes(), 0)?;

@@ -80,7 +80,8 @@ impl Bucket for Store {
     }
 
     fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, BucketError> {
-        let (path, options) = (self.path(name)?, GetOptions::new().with_range(range));
+        let path = self.path(name)?;
+        let options = GetOptions::new().with_range(range);
         self.run(async move |bucket| {
             let found = within(TIMEOUT, bucket.store.get_opts(&path, options)).await?;
             let len = found.range.end - found.range.start;
@@ -89,7 +90,8 @@ impl Bucket for Store {
                     "it is larger than any backup object".to_owned(),
                 ));
             }
-            let (mut pieces, mut bytes) = (found.into_stream(), Vec::with_capacity(len as usize));
+            let mut pieces = found.into_stream();
+            let mut bytes = Vec::with_capacity(len as usize);
             while let Some(piece) =
                 within(TIMEOUT, async { pieces.next().await.transpose() }).await?
             {

@@ -97,7 +97,8 @@ pub(super) fn is_entry(name: &str) -> bool {
 impl Entries {
     /// Adds one entry, such as a key of a Secret.
     pub fn add(&mut self, name: &str, value: &str) -> Result<(), String> {
-        let (name, value) = (name.trim(), value.trim_start_matches('\u{feff}').trim());
+        let name = name.trim();
+        let value = value.trim_start_matches('\u{feff}').trim();
         if name == WHOLE_FILE {
             return self.add_file(value);
         } else if CONNECTION_STRING.iter().any(|it| is_spelled(name, it)) {

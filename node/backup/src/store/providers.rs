@@ -169,7 +169,8 @@ fn azure(location: &Location, secrets: &Secrets) -> Result<MicrosoftAzureBuilder
         Some(_) => MicrosoftAzureBuilder::new(),
     };
     let entry = |name| entry(secrets, name).cloned();
-    let (account, suffix) = (entry(names::AZURE_ACCOUNT), entry(names::AZURE_SUFFIX));
+    let account = entry(names::AZURE_ACCOUNT);
+    let suffix = entry(names::AZURE_SUFFIX);
     let of_cloud = account
         .as_ref()
         .zip(suffix)

@@ -26,7 +26,8 @@ impl Secrets {
         let (source, entries) = match &location.access.credentials {
             None | Some(Credentials::Ambient) => (String::new(), None),
             Some(Credentials::Entries(pairs)) => {
-                let (source, mut entries) = ("the credentials Secret", Entries::default());
+                let source = "the credentials Secret";
+                let mut entries = Entries::default();
                 let added = pairs
                     .iter()
                     .try_for_each(|(name, it)| entries.add(name, it));
@@ -114,7 +115,8 @@ fn check(provider: Provider, entries: &BTreeMap<&'static str, String>) -> Result
     let has_one_of = |names: &[&str]| names.iter().any(|it| entries.contains_key(*it));
     if let Some(names) = needed.iter().find(|names| !has_one_of(names)) {
         let lines = Vec::from_iter(needed.iter().map(|it| format!("{}=VALUE", it[0])));
-        let (missing, lines) = (names.join(" or "), lines.join(" and "));
+        let missing = names.join(" or ");
+        let lines = lines.join(" and ");
         return Err(format!(
             "has no {missing}. It needs entries such as {lines}"
         ));

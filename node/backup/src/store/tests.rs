@@ -57,7 +57,8 @@ fn entries(pairs: &[(&str, &str)]) -> Credentials {
 
 /// Writes an object, and returns the first request with the error.
 fn first_request(location: &Location) -> (String, BucketError) {
-    let (recorder, secrets) = (Recorder::default(), Secrets::read(location).unwrap());
+    let recorder = Recorder::default();
+    let secrets = Secrets::read(location).unwrap();
     let (store, root) = providers::build(location, &secrets, recorder.clone()).unwrap();
     let error = Store {
         store,

@@ -246,7 +246,9 @@ fn forked_backup_history_is_rejected_until_a_branch_is_chosen() {
     let archive = directory(&dir);
     let rng: Mutex<Box<dyn Rng>> = Mutex::new(Box::new(Tape::new(1)));
     // The main log has no records, so the only digest in it is that of its start.
-    let (mut main, mut shared, foreign) = (log(1, 9), log(1, 4), log(1, 5));
+    let mut main = log(1, 9);
+    let mut shared = log(1, 4);
+    let foreign = log(1, 5);
     (main.to.position.digest, shared.to.position.digest) = (main.from.digest, main.from.digest);
     let mut timeline = timeline(name(1, 1), &[1], &[]);
     archive

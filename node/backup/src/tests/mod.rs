@@ -112,7 +112,9 @@ fn planned(timelines: &[Timeline], target: Target) -> String {
 
 #[test]
 fn object_names_round_trip_and_noncanonical_forms_are_rejected() {
-    let (timeline, log, base) = (name(1_800_000_000, 0xab), log(1, 2), base(3));
+    let timeline = name(1_800_000_000, 0xab);
+    let log = log(1, 2);
+    let base = base(3);
     let folder = timeline.to_string();
     assert_eq!(
         folder,
@@ -278,7 +280,8 @@ fn retention_deletes_only_own_backups_old_by_bucket_and_member_clock() {
     ];
     let path = |name: &str| dir.path().join("a").join(name);
     write_at_hours(&dir, &objects.clone().map(|(name, hour, _)| (name, hour)));
-    let (current, newest) = (names[2], at(10, 100));
+    let current = names[2];
+    let newest = at(10, 100);
     let deleted = prune::expire(&archive, current, &newest, 10 * HOUR_MS, &mut |_, _| Ok(()));
     for (name, _, stays) in objects {
         assert_eq!(path(&name).exists(), stays, "{name}");
@@ -290,7 +293,8 @@ fn retention_deletes_only_own_backups_old_by_bucket_and_member_clock() {
 fn retention_keeps_earlier_backups_right_after_a_forced_recovery() {
     for (recovered_ms, expected) in [(100 * HOUR_MS - 60_000, 0), (50 * HOUR_MS, 3)] {
         let dir = tempfile::tempdir().unwrap();
-        let (archive, original) = (directory(&dir), name(1, 1));
+        let archive = directory(&dir);
+        let original = name(1, 1);
         let own = TimelineName {
             epoch: 2,
             ..name(2, 1)
@@ -302,7 +306,8 @@ fn retention_keeps_earlier_backups_right_after_a_forced_recovery() {
             unix_ms: recovered_ms,
         };
         let claim = catalog(&[]).claim(&timeline(original, &[1, 2], &[]));
-        let (mut newest, folders) = (base(3), [original, own].map(|it| it.to_string()));
+        let mut newest = base(3);
+        let folders = [original, own].map(|it| it.to_string());
         newest.at.unix_ms = 100 * HOUR_MS;
         let objects = [
             (base(1).name(&folders[0]), 1),

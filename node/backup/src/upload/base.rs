@@ -63,7 +63,8 @@ pub(super) fn upload_kept(
         shared.check_running()?;
         sleep(LOG_PAUSE);
     }
-    let (archive, folder) = (shared.open()?, format!("{KEPT}/{name}"));
+    let archive = shared.open()?;
+    let folder = format!("{KEPT}/{name}");
     if !archive
         .list(&format!("{folder}/base"), None, None)?
         .is_empty()
@@ -108,7 +109,8 @@ fn upload_parts(
     progress: Progress<'_>,
 ) -> Result<(Base, u32), Error> {
     let (mut file, base) = take(shared, archive)?;
-    let (mut parts, mut part) = (0, Vec::new());
+    let mut parts = 0;
+    let mut part = Vec::new();
     loop {
         let began_ns = shared.clock.monotonic_ns();
         part.clear();

@@ -54,7 +54,10 @@ fn read(
 ) -> Result<Option<Cut>, Error> {
     let mut digest = Digest(from.mark.digest);
     let mut has_joined = digest.0 == end.position.digest;
-    let (mut to, mut next, mut records, mut is_intact) = (end, from, Vec::new(), true);
+    let mut to = end;
+    let mut next = from;
+    let mut records = Vec::new();
+    let mut is_intact = true;
     let mut has_future_record = false;
     let is_there = log.feed(from, &mut |fed| {
         match fed {
@@ -118,7 +121,8 @@ pub(super) fn relation(log: &LogReader, position: Position) -> Result<Relation, 
     let Some(from) = log.seek(LogIndex(position.index))? else {
         return Ok(Relation::Unknown);
     };
-    let (mut digest, mut found) = (Digest(from.mark.digest), Relation::Unknown);
+    let mut digest = Digest(from.mark.digest);
+    let mut found = Relation::Unknown;
     if digest.0 == position.digest {
         return Ok(Relation::Contains);
     } else if from.mark.applied.index.0 == position.index {

@@ -42,7 +42,8 @@ impl Frontier {
 
     /// Finds a timeline's end by following its logs from the newest base, or from `known` if later.
     pub fn of(timeline: &Timeline, known: Option<Point>) -> Option<Self> {
-        let (bases, logs) = (&timeline.bases, &timeline.logs);
+        let bases = &timeline.bases;
+        let logs = &timeline.logs;
         let starts = [bases.last().map(|base| base.at), known]
             .into_iter()
             .flatten();

@@ -63,7 +63,8 @@ impl Uploader {
                 (None, _) => self.start(survey, &record, origin(Kind::Created, 0), gap),
             };
         };
-        let (name, end) = (frontier.timeline, frontier.end);
+        let name = frontier.timeline;
+        let end = frontier.end;
         if before.map(|it| it.end.position) == Some(end.position) {
             self.proven.insert(end.position);
         } else {
@@ -212,7 +213,8 @@ impl Uploader {
         timeline: TimelineName,
         origin: Option<Origin>,
     ) -> Result<bool, Error> {
-        let (catalog, folder) = (&survey.catalog, timeline.to_string());
+        let catalog = &survey.catalog;
+        let folder = timeline.to_string();
         let is_stated = catalog
             .lineage_of(timeline)
             .is_some_and(|it| it.origin.is_some());

@@ -184,7 +184,8 @@ impl Archiver {
         shared.handle.set_backup_reporter(Arc::new(move || {
             Some(encoded(&reporter.upgrade()?.own_report()).into())
         }));
-        let (uploader, (end, ended)) = (Uploader::new(Arc::clone(&shared)), oneshot::channel());
+        let uploader = Uploader::new(Arc::clone(&shared));
+        let (end, ended) = oneshot::channel();
         spawn("backup", move || {
             let _end: oneshot::Sender<()> = end;
             uploader.run();
@@ -206,7 +207,8 @@ impl Archiver {
     /// Returns the leader's report, without contacting it or the bucket. If there is none, the
     /// health is unknown.
     pub fn report(&self) -> Report {
-        let (shared, status) = (&self.shared, self.shared.handle.status());
+        let shared = &self.shared;
+        let status = self.shared.handle.status();
         if status.role == Role::Leader {
             return shared.own_report();
         }
@@ -264,7 +266,8 @@ impl Archiver {
             }
             _ => {}
         }
-        let (shared, name) = (Arc::clone(&self.shared), name.to_owned());
+        let shared = Arc::clone(&self.shared);
+        let name = name.to_owned();
         let started = spawn("backup-keep", move || {
             let show = |progress| *shared.keeping.lock() = Some((token, progress));
             let kept = base::upload_kept(&shared, &name, &|done, total| {
@@ -281,8 +284,10 @@ impl Archiver {
 
     /// Sets the gauges, before the metrics are scraped.
     pub fn update_metrics(&self) {
-        let (shared, report) = (&self.shared, self.report());
-        let (metrics, uploads) = (&shared.metrics.backup, u64::from(report.uploads));
+        let shared = &self.shared;
+        let report = self.report();
+        let metrics = &shared.metrics.backup;
+        let uploads = u64::from(report.uploads);
         let in_use = shared
             .handle
             .reader()
@@ -518,7 +523,8 @@ impl Shared {
 
     /// Waits until all entries applied so far are durable, and returns the last one's index.
     fn await_durable(&self, log: &LogReader) -> Result<u64, Error> {
-        let (index, began_ms) = (log.snapshotter().newest_mark().applied.index, self.now_ms());
+        let index = log.snapshotter().newest_mark().applied.index;
+        let began_ms = self.now_ms();
         while log.durable().0.applied.index < index {
             self.check_running()?;
             if self.now_ms() > began_ms + DURABLE_TIMEOUT_MS {

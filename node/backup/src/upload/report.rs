@@ -83,7 +83,9 @@ impl Codec for TimelineName {
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (what, number, at) = ("timeline name", 0, from.position());
+        let what = "timeline name";
+        let number = 0;
+        let at = from.position();
         Self::parse(&from.read::<String>()?).ok_or(DecodeError::Unknown { what, number, at })
     }
 }
@@ -224,7 +226,8 @@ impl State {
     /// monotonic time, the upload interval and the lag recorded in the replicated state, in
     /// milliseconds.
     pub fn report(&self, digest: Option<u64>, times: (u64, u64, u64)) -> Report {
-        let ((now_ms, interval_ms, recorded_lag_ms), frontier) = (times, self.frontier);
+        let (now_ms, interval_ms, recorded_lag_ms) = times;
+        let frontier = self.frontier;
         let is_behind = frontier.is_none_or(|it| Some(it.end.position.digest) != digest);
         let lag_ms = match self.uploads && is_behind {
             true => now_ms

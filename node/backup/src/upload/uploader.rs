@@ -112,14 +112,16 @@ impl Uploader {
 
     /// Reads the member's identity and quota, which can change at any time.
     fn observe(&mut self) {
-        let (shared, status) = (&self.shared, self.shared.handle.status());
+        let shared = &self.shared;
+        let status = self.shared.handle.status();
         if status.leader == 0 || status.leader != self.leader.0 {
             self.leader = (status.leader, shared.now_ms());
         }
         let (Some(reader), Some(uuid)) = (shared.handle.reader(), status.cluster_uuid) else {
             return;
         };
-        let (cluster, epoch) = (u128::from_be_bytes(uuid), status.epoch);
+        let cluster = u128::from_be_bytes(uuid);
+        let epoch = status.epoch;
         let is_trusted = shared.trusted_reader().is_ok();
         let log = reader.log();
         // A snapshot replaces the log, and a new segment can have the ID and nonce of an old one.
@@ -175,10 +177,8 @@ impl Uploader {
     }
 
     fn step(&mut self, signals: Signals) {
-        let (leads, now_ms) = (
-            self.shared.handle.status().role == Role::Leader,
-            self.shared.now_ms(),
-        );
+        let leads = self.shared.handle.status().role == Role::Leader;
+        let now_ms = self.shared.now_ms();
         if leads != self.leads {
             self.change_role(leads, now_ms);
         }
@@ -404,7 +404,8 @@ impl Uploader {
         let goal = log.durable().0.applied.index.0;
         while let Some(mut frontier) = self.frontier {
             self.shared.check_running()?;
-            let (end, now_ms) = (frontier.end, self.shared.unix_ms());
+            let end = frontier.end;
+            let now_ms = self.shared.unix_ms();
             let cut = cut(log, end, self.place, tuning.log_bytes, now_ms)?;
             // The cut may have records from after a change of the key.
             self.shared
@@ -514,7 +515,8 @@ impl Uploader {
     ) -> Result<(), Error> {
         let shared = Arc::clone(&self.shared);
         let quota_bytes = (shared.quota)().unwrap_or(QUOTA_BYTES_DEFAULT);
-        let (key, unix_ms) = (archive.keys.writing_id(), shared.handle.time().unix_ms);
+        let key = archive.keys.writing_id();
+        let unix_ms = shared.handle.time().unix_ms;
         let is_due = |own: &Frontier| {
             let is_outdated = own.is_base_outdated(unix_ms, quota_bytes, &shared.tuning);
             (self.leads || signals.base_index > 0) && !own.has_base(key, signals.base_index)

@@ -121,7 +121,8 @@ pub fn raise_descriptor_limit() -> u64 {
         limit.current.map(|current| current.max(10_240)),
     ];
     let is_accepted = |current: &Option<u64>| {
-        let (current, maximum) = (*current, limit.maximum);
+        let current = *current;
+        let maximum = limit.maximum;
         setrlimit(Resource::Nofile, Rlimit { current, maximum }).is_ok()
     };
     // If no higher limit is accepted, keep the current one and serve fewer clients.
@@ -152,7 +153,8 @@ impl RealDisk {
     /// # Errors
     /// Fails if that directory already exists in another location. It is never moved automatically.
     pub fn with_outlier(mut self, name: &'static str, parent: &Path) -> io::Result<Self> {
-        let (usual, parent) = (self.root.join(name), std::path::absolute(parent)?);
+        let usual = self.root.join(name);
+        let parent = std::path::absolute(parent)?;
         let resolved = |path: &Path| path.canonicalize().ok();
         if resolved(&parent).is_some_and(|it| Some(it) == resolved(&self.root))
             || parent == std::path::absolute(&self.root)?

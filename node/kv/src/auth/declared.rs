@@ -46,7 +46,8 @@ impl Declared {
 impl Auth {
     /// Returns the commands that turn this state into `declared`, whose passwords must be hashed.
     pub fn changes_to(&self, declared: &Declared) -> Vec<AuthOp> {
-        let (mut takes, mut gives) = (Vec::new(), Vec::new());
+        let mut takes = Vec::new();
+        let mut gives = Vec::new();
         if self.status.enabled && !declared.enabled {
             takes.push(AuthOp::Disable);
         }
@@ -86,14 +87,17 @@ impl Auth {
         takes: &mut Vec<AuthOp>,
         gives: &mut Vec<AuthOp>,
     ) {
-        let (has, role) = (self.role(role), || role.to_owned());
+        let has = self.role(role);
+        let role = || role.to_owned();
         if has.is_err() {
             gives.push(AuthOp::AddRole { role: role() });
         }
-        let (has, wanted) = (has.unwrap_or_default(), merged(declared));
+        let has = has.unwrap_or_default();
+        let wanted = merged(declared);
         for Permission { interval, .. } in has {
             if !wanted.iter().any(|it| it.interval == *interval) {
-                let (role, interval) = (role(), interval.clone());
+                let role = role();
+                let interval = interval.clone();
                 takes.push(AuthOp::Forbid { role, interval });
             }
         }
@@ -110,7 +114,8 @@ impl Auth {
         takes: &mut Vec<AuthOp>,
         gives: &mut Vec<AuthOp>,
     ) {
-        let (user, hash) = (|| name.to_owned(), declared.password.clone());
+        let user = || name.to_owned();
+        let hash = declared.password.clone();
         let none = BTreeSet::new();
         let has = match self.user(name) {
             Ok(is) if is.hash.is_some() == hash.is_some() => {
@@ -241,8 +246,10 @@ mod tests {
     fn assert_is(auth: &Auth, declared: &Declared) {
         assert_eq!(auth.status.enabled, declared.enabled);
         assert_eq!(auth.user(ROOT).unwrap().hash, declared.root);
-        let (users, roles) = (declared.users.clone(), declared.roles.clone());
-        let (users, roles) = (users.unwrap(), roles.unwrap());
+        let users = declared.users.clone();
+        let roles = declared.roles.clone();
+        let users = users.unwrap();
+        let roles = roles.unwrap();
         assert_eq!(auth.users.len(), users.len() + 1);
         for (name, user) in users {
             let is = auth.user(&name).unwrap();

@@ -208,7 +208,8 @@ impl Auth {
             AuthOp::AddUser { user, hash } => {
                 require(!user.is_empty(), AuthError::UserNameEmpty)?;
                 require(self.user(user).is_err(), AuthError::UserExists)?;
-                let (hash, roles) = (hash.clone(), BTreeSet::new());
+                let hash = hash.clone();
+                let roles = BTreeSet::new();
                 self.set_user(user, Some(Arc::new(User { hash, since, roles })))
             }
             AuthOp::DeleteUser { user } => {
@@ -236,7 +237,8 @@ impl Auth {
             }
             AuthOp::DeleteRole { role } => {
                 self.role(role)?;
-                let (row, users) = (self.set_role(role, None), self.user_names());
+                let row = self.set_role(role, None);
+                let users = self.user_names();
                 let holders = users.iter().flat_map(|user| self.revoke_role(user, role));
                 return Ok(holders.chain([row]).collect());
             }
@@ -273,7 +275,8 @@ impl Auth {
         interval: &Interval,
         level: FeatureLevel,
     ) -> Result<Vec<Permission>, AuthError> {
-        let (mut all, mut is_seen) = (self.role(role)?.to_vec(), false);
+        let mut all = self.role(role)?.to_vec();
+        let mut is_seen = false;
         if level >= FeatureLevel::BOUNDED_AUTH {
             all.retain(|it| it.interval != *interval || !std::mem::replace(&mut is_seen, true));
         }

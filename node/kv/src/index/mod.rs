@@ -349,7 +349,8 @@ impl Index {
     /// Removes the versions of `key` that a compaction at `revision` discards, and appends their
     /// locations to `removed`.
     pub fn prune(&mut self, key: &[u8], revision: i64, removed: &mut Vec<Location>) {
-        let (mut disk_bytes, mut memory_bytes) = (0, 0);
+        let mut disk_bytes = 0;
+        let mut memory_bytes = 0;
         self.tree.edit(key, |versions| {
             let is_empty = versions.prune(revision, &mut |version| {
                 if version.location != Location::SHARED {

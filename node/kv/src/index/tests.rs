@@ -143,7 +143,8 @@ fn surveyed(index: &Index, from: &[u8], end: Option<&[u8]>, revision: i64) -> ([
         revision,
         takes_sums: true,
     };
-    let (mut sum, mut looked_at) = ([0, 0], 0);
+    let mut sum = [0, 0];
+    let mut looked_at = 0;
     let _ = index.survey(survey, |piece| {
         let [keys, bytes] = match piece {
             Piece::Many { keys, bytes } => [keys, bytes],
@@ -180,7 +181,8 @@ fn compare_surveys(index: &Index, model: &Model, from: &[u8], end: Option<&[u8]>
 
 #[test]
 fn counting_a_range_visits_only_its_edges_and_changed_keys() {
-    let (mut index, mut model) = (Index::default(), Model::new());
+    let mut index = Index::default();
+    let mut model = Model::new();
     for main in 1..=20_000 {
         change(
             &mut index,
@@ -309,7 +311,8 @@ proptest! {
 fn index_finds_and_counts_keys_inserted_in_any_order() {
     const KEYS: u64 = 20_000;
     for step in [1, KEYS - 1, 7_919] {
-        let (mut index, mut model) = (Index::default(), Model::new());
+        let mut index = Index::default();
+        let mut model = Model::new();
         for place in 0..KEYS {
             let key = format!("{:08}", place * step % KEYS).into_bytes();
             change(
@@ -332,7 +335,8 @@ fn index_finds_and_counts_keys_inserted_in_any_order() {
 fn leftmost_keys_are_still_found_after_inner_tree_nodes_merge() {
     const KEYS: u64 = 40_000;
     let key = |n: u64| format!("{n:08}").into_bytes();
-    let (mut index, mut model) = (Index::default(), Model::new());
+    let mut index = Index::default();
+    let mut model = Model::new();
     let mut main = 1;
     let mut apply = |index: &mut Index, model: &mut Model, key: &[u8], what: &[Change]| {
         for step in what {

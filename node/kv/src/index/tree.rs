@@ -118,7 +118,8 @@ impl Tree {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<Entry<'_>> {
-        let (mut subtree, mut deletion) = (&self.root, None);
+        let mut subtree = &self.root;
+        let mut deletion = None;
         loop {
             deletion = subtree.deletion.as_deref().or(deletion);
             match &subtree.node {
@@ -192,7 +193,8 @@ impl Tree {
     }
 
     pub(super) fn live_before(&self, key: &[u8]) -> usize {
-        let (mut subtree, mut before) = (&self.root, 0);
+        let mut subtree = &self.root;
+        let mut before = 0;
         while subtree.counts.live > 0 {
             match &subtree.node {
                 Node::Leaf(keys) => {
@@ -285,7 +287,8 @@ impl Subtree {
                 Err(at) => {
                     let versions = Versions::new(key, make(None));
                     self.newest = self.newest.max(versions.latest.main);
-                    let (change, split) = (Counts::of(&versions), insert_key(keys, at, versions));
+                    let change = Counts::of(&versions);
+                    let split = insert_key(keys, at, versions);
                     match split {
                         None => self.heads.insert(at, |at| &keys[at].key),
                         Some(_) => self.heads = self.node.heads(),

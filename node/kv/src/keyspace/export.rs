@@ -38,8 +38,11 @@ impl Reader {
         changes: Changes,
         (from, bytes_max): (&Bytes, u64),
     ) -> Result<(Page, Vec<Revision>, Option<Bytes>), Error> {
-        let (mut entries, mut bytes, mut next) = (Vec::<Entry>::new(), 0, None);
-        let (mut revisions, bounds) = (Vec::new(), (from, PAGE_CHUNKS_MAX));
+        let mut entries = Vec::<Entry>::new();
+        let mut bytes = 0;
+        let mut next = None;
+        let mut revisions = Vec::new();
+        let bounds = (from, PAGE_CHUNKS_MAX);
         let rest = self.visit_changes(keyspace, changes, bounds, |entry, modified| {
             bytes += entry.bytes();
             let is_full = bytes > bytes_max || entries.len() == PAGE_ITEMS_MAX;
@@ -82,7 +85,8 @@ impl Reader {
         revision: Revision,
         is_exact: bool,
     ) -> Result<u32, Error> {
-        let (since, mut checksum) = (Revision(0), 0);
+        let since = Revision(0);
+        let mut checksum = 0;
         let all = (&Bytes::new(), usize::MAX);
         self.visit_changes(
             keyspace,
@@ -149,7 +153,9 @@ impl Reader {
         since: i64,
         revision: i64,
     ) -> (Vec<Changed>, Option<Bytes>) {
-        let (mut changed, mut next, mut left) = (Vec::new(), None, CHUNK_ENTRIES);
+        let mut changed = Vec::new();
+        let mut next = None;
+        let mut left = CHUNK_ENTRIES;
         let state = self.shared.state.read();
         state.index.visit(start, Want::All, |entry| {
             let key = || Bytes::copy_from_slice(entry.key());
@@ -171,7 +177,8 @@ impl Reader {
     /// Returns the leases of the entries in `all`, with their TTLs. A lease that has since ended
     /// gets an arbitrary TTL, because the move removes it when it copies the later changes.
     fn leases_of(&self, keyspace: &Keyspace, all: &[Entry]) -> Result<Vec<(LeaseId, u64)>, Error> {
-        let (state, mut leases) = (self.shared.state.read(), BTreeMap::new());
+        let state = self.shared.state.read();
+        let mut leases = BTreeMap::new();
         for id in all.iter().map(|it| it.lease).filter(|id| id.0 != 0) {
             let lease = state.leases.get(id);
             if lease.is_some_and(|it| it.owner != keyspace.id) {

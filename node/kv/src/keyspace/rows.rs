@@ -70,7 +70,8 @@ impl Rows {
             ..Keyspaces::default()
         };
         for (name, mut keyspace) in self.keyspaces {
-            let (id, lineage) = (keyspace.id, &mut keyspace.lineage);
+            let id = keyspace.id;
+            let lineage = &mut keyspace.lineage;
             lineage.identity = self.identities.get(&id).copied();
             lineage.credentials = self.credentials.get(&id).cloned();
             lineage.restoring = self.restores.get(&id).cloned();

@@ -61,7 +61,8 @@ fn keyspace_name_must_be_a_dns_label_and_client_list_is_limited() {
             clients: clients.iter().map(|it| Arc::from(*it)).collect(),
             ..Settings::default()
         };
-        let (name, generation) = (name.into(), 0);
+        let name = name.into();
+        let generation = 0;
         KeyspaceOp::Set {
             name,
             generation,

@@ -65,7 +65,8 @@ impl Store {
         write: impl FnOnce(&mut Run<'_>) -> Result<TxnOpResult, Fatal>,
     ) -> Result<(i64, Response), Stop> {
         let (result, revision, reads) = {
-            let (change, reads) = (self.change(made), answer.then(Vec::new));
+            let change = self.change(made);
+            let reads = answer.then(Vec::new);
             let mut run = Run {
                 change,
                 reads,
@@ -123,7 +124,8 @@ impl Store {
         keyspace: Option<&Keyspace>,
     ) -> Result<i64, Error> {
         let state = self.shared.state.read();
-        let (current, compacted) = (Revision(state.revision), Revision(state.compacted));
+        let current = Revision(state.revision);
+        let compacted = Revision(state.compacted);
         let compacted = keyspace.map_or(compacted, |it| it.compacted.max(compacted));
         if wanted <= compacted {
             return Err(Error::Compacted { compacted });

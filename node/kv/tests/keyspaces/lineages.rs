@@ -18,18 +18,17 @@ fn with_tenants() -> Cluster {
 /// Moves `a` to a new store, in several pages. The target is restarted.
 fn moved(source: &Cluster) -> Cluster {
     let mut target = Cluster::at(FeatureLevel::LINEAGES);
-    let (reader, keyspace) = (source.store.reader(), source.keyspace());
+    let reader = source.store.reader();
+    let keyspace = source.keyspace();
     let mut steps = vec![MoveStep::PrepareExact {
         identity: keyspace.identity(1),
         progress: Bytes::new(),
     }];
-    let (changes, mut next) = (
-        Changes {
-            since: Revision(0),
-            revision: Revision(0),
-        },
-        Some(Bytes::new()),
-    );
+    let changes = Changes {
+        since: Revision(0),
+        revision: Revision(0),
+    };
+    let mut next = Some(Bytes::new());
     while let Some(from) = next {
         let (page, modified);
         (page, modified, next) = reader
@@ -139,7 +138,8 @@ fn response_knows_the_original_revisions_even_after_its_keyspace_is_gone() {
 fn user_removed_from_a_keyspace_does_not_regain_its_roles() {
     let mut cluster = with_tenants();
     let become_root = |cluster: &mut Cluster, user: &str| {
-        let (user, role) = (user.to_owned(), "root".to_owned());
+        let user = user.to_owned();
+        let role = "root".to_owned();
         cluster
             .apply(
                 "root",
@@ -156,7 +156,8 @@ fn user_removed_from_a_keyspace_does_not_regain_its_roles() {
     for user in ["a", "a0"] {
         become_root(&mut cluster, user);
     }
-    let (below, endpoints) = (Revision(i64::MAX), vec!["http://there".to_owned()]);
+    let below = Revision(i64::MAX);
+    let endpoints = vec!["http://there".to_owned()];
     cluster.step(MoveStep::Freeze).unwrap();
     cluster
         .step(MoveStep::Seal {
@@ -196,11 +197,10 @@ fn a_keyspace_is_charged_for_its_history_until_the_cluster_compacts_it() {
             .apply("a", Op::Put(Put::new("keyspaces/a/k", vec![0; 1000])))
             .unwrap();
     }
-    let (start, end) = (
-        "keyspaces/a/k".into(),
-        [&b"keyspaces/a/l"[..], &[0; 5000]].concat().into(),
-    );
-    let (interval, prev_kv) = (Interval::Between { start, end }, false);
+    let start = "keyspaces/a/k".into();
+    let end = [&b"keyspaces/a/l"[..], &[0; 5000]].concat().into();
+    let interval = Interval::Between { start, end };
+    let prev_kv = false;
     cluster
         .apply("a", Op::DeleteRange(DeleteRange { interval, prev_kv }))
         .unwrap();
@@ -214,7 +214,8 @@ fn a_keyspace_is_charged_for_its_history_until_the_cluster_compacts_it() {
     );
     let mut cluster = cluster.restarted();
     assert_eq!(footprint(&cluster), charged);
-    let (revision, physical) = (cluster.store.reader().revision(), false);
+    let revision = cluster.store.reader().revision();
+    let physical = false;
     cluster
         .apply("root", Op::Compact(Compact { revision, physical }))
         .unwrap();
@@ -224,7 +225,8 @@ fn a_keyspace_is_charged_for_its_history_until_the_cluster_compacts_it() {
 #[test]
 fn keyspace_event_cursor_skips_revisions_of_other_keyspaces() {
     let mut cluster = with_tenants();
-    let (interval, prev_kv) = (Interval::prefix("keyspaces/".into()), false);
+    let interval = Interval::prefix("keyspaces/".into());
+    let prev_kv = false;
     let everything = Op::DeleteRange(DeleteRange { interval, prev_kv });
     let neighbor = || put("keyspaces/a0/k", 0);
     for op in [
@@ -238,7 +240,8 @@ fn keyspace_event_cursor_skips_revisions_of_other_keyspaces() {
         cluster.apply("root", op).unwrap();
     }
     for reader in [cluster.reader("a"), cluster.restarted().reader("a")] {
-        let (mut cursor, mut visited) = (reader.cursor(Revision(2)).unwrap(), Vec::new());
+        let mut cursor = reader.cursor(Revision(2)).unwrap();
+        let mut visited = Vec::new();
         while cursor.advance(Revision(i64::MAX)) {
             visited.push(cursor.revision().0);
         }
@@ -249,7 +252,8 @@ fn keyspace_event_cursor_skips_revisions_of_other_keyspaces() {
 #[test]
 fn clients_stay_redirected_if_moving_a_keyspace_back_is_canceled() {
     let mut cluster = with_tenants();
-    let (below, endpoints) = (Revision(i64::MAX), Vec::new());
+    let below = Revision(i64::MAX);
+    let endpoints = Vec::new();
     cluster.step(MoveStep::Freeze).unwrap();
     cluster.step(MoveStep::Seal { below, endpoints }).unwrap();
     cluster.remove("a", true).unwrap();

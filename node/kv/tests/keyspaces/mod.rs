@@ -42,7 +42,8 @@ impl Cluster {
             store: open(dir.path()),
             dir,
         };
-        let (user, role) = ("root".to_owned(), "root".to_owned());
+        let user = "root".to_owned();
+        let role = "root".to_owned();
         for op in [
             Op::RaiseFeatureLevel(level),
             Op::Auth(AuthOp::AddUser {
@@ -99,7 +100,8 @@ impl Cluster {
     }
 
     fn remove(&mut self, name: &str, deletes_keys: bool) -> Result<Response, Error> {
-        let (name, generation) = (name.into(), self.generation(name));
+        let generation = self.generation(name);
+        let name = name.into();
         self.apply(
             "root",
             Op::Keyspace(KeyspaceOp::Remove {
@@ -174,7 +176,8 @@ fn keys_at(reader: &Reader, revision: i64) -> Result<i64, Error> {
 #[test]
 fn a_command_outside_the_keyspace_is_denied_even_with_the_root_role() {
     let mut cluster = Cluster::new();
-    let (user, role) = ("a".to_owned(), "root".to_owned());
+    let user = "a".to_owned();
+    let role = "root".to_owned();
     for op in [
         AuthOp::AddUser {
             user: user.clone(),
@@ -184,7 +187,8 @@ fn a_command_outside_the_keyspace_is_denied_even_with_the_root_role() {
     ] {
         cluster.apply("root", Op::Auth(op)).unwrap();
     }
-    let (start, end) = (Bytes::from("keyspaces/a/k"), Bytes::from("keyspaces/a0/"));
+    let start = Bytes::from("keyspaces/a/k");
+    let end = Bytes::from("keyspaces/a0/");
     let delete = |interval| DeleteRange {
         interval,
         prev_kv: false,
@@ -284,7 +288,8 @@ fn recreated_keyspace_sees_no_data_of_its_predecessor() {
     let mut cluster = Cluster::new();
     cluster.grant("a", 1);
     cluster.apply("a", put("keyspaces/a/k", 1)).unwrap();
-    let (old, generation) = (cluster.reader("a"), cluster.generation("a"));
+    let old = cluster.reader("a");
+    let generation = cluster.generation("a");
     assert_eq!(
         cluster.remove("a", false),
         Err(KeyspaceError::NotEmpty("a".into()).into())
@@ -314,7 +319,8 @@ fn creating_a_keyspace_fails_unless_its_preconditions_hold() {
 
     let mut cluster = Cluster::new();
     cluster.apply("root", put("keyspaces/b/k", 0)).unwrap();
-    let (client, keyspace) = ("a".into(), "a".into());
+    let client = "a".into();
+    let keyspace = "a".into();
     for (op, error) in [
         (
             set("a", 0, &[], Serving::Active),

@@ -26,7 +26,8 @@ impl Cluster {
     }
 
     fn expire(&mut self, id: i64) {
-        let (seen, remaining) = (self.store.applied().index, vec![(LeaseId(id), 0)]);
+        let seen = self.store.applied().index;
+        let remaining = vec![(LeaseId(id), 0)];
         let checkpoint = Op::Lease(LeaseOp::Checkpoint { seen, remaining });
         self.apply("root", checkpoint).expect("root may");
     }
@@ -40,7 +41,8 @@ impl Cluster {
 
 fn target() -> Cluster {
     let mut target = Cluster::at(FeatureLevel::KEYSPACES);
-    let (revision, progress) = (LEAP, Bytes::new());
+    let revision = LEAP;
+    let progress = Bytes::new();
     target
         .step(MoveStep::Prepare { revision, progress })
         .expect("it is new");
@@ -49,8 +51,10 @@ fn target() -> Cluster {
 
 /// Copies the changes since a revision, one key to a page. Returns the source's revision.
 fn copy(source: &Cluster, target: &mut Cluster, since: Revision) -> Result<Revision, Error> {
-    let (reader, keyspace) = (source.store.reader(), source.keyspace());
-    let (revision, mut next) = (reader.revision(), Some(Bytes::new()));
+    let reader = source.store.reader();
+    let keyspace = source.keyspace();
+    let revision = reader.revision();
+    let mut next = Some(Bytes::new());
     while let Some(from) = next {
         let page;
         (page, _, next) = reader.export_keys(&keyspace, Changes { since, revision }, (&from, 1))?;
@@ -62,7 +66,8 @@ fn copy(source: &Cluster, target: &mut Cluster, since: Revision) -> Result<Revis
 
 #[test]
 fn keyspace_move_copies_every_change_and_survives_a_restart() {
-    let (mut source, mut target) = (Cluster::new(), target().restarted());
+    let mut source = Cluster::new();
+    let mut target = target().restarted();
     assert!(target.store.reader().revision() >= LEAP);
     source.grant("a", 5);
     for (key, lease) in [
@@ -77,7 +82,8 @@ fn keyspace_move_copies_every_change_and_survives_a_restart() {
     let first = copy(&source, &mut target, Revision(0)).unwrap();
     assert_eq!(target.checksum(), source.checksum());
 
-    let (interval, prev_kv) = (Interval::prefix("keyspaces/a/r".into()), false);
+    let interval = Interval::prefix("keyspaces/a/r".into());
+    let prev_kv = false;
     let revoke = Op::Lease(LeaseOp::Revoke(LeaseId(5)));
     for op in [
         Op::DeleteRange(DeleteRange { interval, prev_kv }),
@@ -114,7 +120,8 @@ fn frozen_keyspace_rejects_writes_and_unfreezing_renews_its_leases() {
     source.grant("a", 5);
     source.apply("a", put("keyspaces/a/k", 5)).unwrap();
     source.step(MoveStep::Freeze).unwrap();
-    let (interval, prev_kv) = (Interval::prefix(Bytes::new()), false);
+    let interval = Interval::prefix(Bytes::new());
+    let prev_kv = false;
     let revoke = Op::Lease(LeaseOp::Revoke(LeaseId(5)));
     for op in [
         put("keyspaces/a/k", 0),
@@ -132,7 +139,8 @@ fn frozen_keyspace_rejects_writes_and_unfreezing_renews_its_leases() {
     }
     source.apply("a0", put("keyspaces/a0/k", 0)).unwrap();
     source.expire(5);
-    let (below, endpoints) = (source.store.reader().revision(), Vec::new());
+    let below = source.store.reader().revision();
+    let endpoints = Vec::new();
     assert!(source.step(MoveStep::Seal { below, endpoints }).is_err());
     source.step(MoveStep::Thaw).unwrap();
     assert_eq!(
@@ -150,7 +158,8 @@ fn frozen_keyspace_rejects_writes_and_unfreezing_renews_its_leases() {
 
 #[test]
 fn move_rejects_keys_and_leases_outside_the_keyspace() {
-    let (mut source, mut target) = (Cluster::new(), target());
+    let mut source = Cluster::new();
+    let mut target = target();
     source.grant("a", 5);
     target.grant("root", 5);
     let taken = KeyspaceError::LeaseTaken(LeaseId(5));

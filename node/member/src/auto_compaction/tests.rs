@@ -52,7 +52,8 @@ fn compacted(solo: &Solo) -> i64 {
 
 #[tokio::test]
 async fn only_the_leader_proposes_compactions() {
-    let (solo, clock) = (Solo::joined(), Arc::new(HandClock::default()));
+    let solo = Solo::joined();
+    let clock = Arc::new(HandClock::default());
     let settings = AutoCompaction::Revision { keep: 1 };
     let mut compactor = with_clock(&solo, settings, Arc::clone(&clock) as _);
     let interval = compactor.look().await.unwrap();

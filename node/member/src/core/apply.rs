@@ -75,7 +75,8 @@ impl Core {
                 applied => applied?,
             };
             // The simulator compares the logged digests between members.
-            let (index, digest) = (entry.id.index.0, self.store.digest());
+            let index = entry.id.index.0;
+            let digest = self.store.digest();
             tracing::trace!(target: "applied", index, digest);
             self.comparison.note(entry.id.index, digest);
             if let Some((_, applied)) = &answer {
@@ -120,7 +121,8 @@ impl Core {
     /// Returns whether applying must wait for the disk. Logs once when a pause starts or ends.
     fn pauses(&mut self) -> bool {
         let store = self.store();
-        let (paused, unsynced_bytes) = (store.log().is_over_limit(), store.log().tail_bytes());
+        let paused = store.log().is_over_limit();
+        let unsynced_bytes = store.log().tail_bytes();
         if paused != self.applying.paused {
             self.applying.paused = paused;
             let waiting_bytes = self.to_apply.bytes();

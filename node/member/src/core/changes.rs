@@ -89,11 +89,9 @@ impl Core {
         // been added. So it joins as a learner, and is promoted once it has caught up.
         member.becomes_voter = !member.learner && self.raft.membership().voters.len() == 1;
         member.learner |= member.becomes_voter;
-        let (id, learner, stays_learner) = (
-            MemberId(member.id),
-            member.learner,
-            member.learner && !member.becomes_voter,
-        );
+        let id = MemberId(member.id);
+        let learner = member.learner;
+        let stays_learner = member.learner && !member.becomes_voter;
         let op = MemberOp::Add(member);
         self.check_expected(expected)?;
         // As in etcd, the cluster's health is checked first. The other checks depend on the applied

@@ -58,7 +58,8 @@ impl Core {
         if self.exchanging || self.is_repairing() {
             return;
         }
-        let (applied, digest) = (self.applied(), self.store.digest());
+        let applied = self.applied();
+        let digest = self.store.digest();
         self.comparison.note(applied.index, digest);
         let asked = self
             .comparison
@@ -74,7 +75,8 @@ impl Core {
         if is_due && applied.term == self.raft.term() {
             // Compare again after an election timeout, unless enough peers respond before then.
             self.comparison.due_ms = Some(self.time.ms() + self.config.election_ms);
-            let (index, awaited) = (applied.index, &mut self.comparison.awaited);
+            let index = applied.index;
+            let awaited = &mut self.comparison.awaited;
             let others = self.members.iter().map(|member| member.id);
             *awaited = others.filter(|id| *id != self.raft.id().0).collect();
             let peers = self.connected.keys();
@@ -88,7 +90,8 @@ impl Core {
     fn answer_comparison(&mut self, by: u64, index: LogIndex, theirs: u64) {
         let recent = &self.comparison.recent;
         let Ok(at) = recent.binary_search_by_key(&index, |(index, _)| *index) else {
-            let (index, digest) = (self.applied().index, self.store.digest());
+            let index = self.applied().index;
+            let digest = self.store.digest();
             return self.send(by, PeerMessage::Compare { index, digest });
         };
         let is_equal = recent[at].1 == theirs;
@@ -117,7 +120,8 @@ impl Core {
                  member disagrees with the majority, and replace that member to clear the alarm"
             );
         }
-        let (voters, differing) = (&self.raft.membership().voters, &self.comparison.differing);
+        let voters = &self.raft.membership().voters;
+        let differing = &self.comparison.differing;
         let others = voters.iter().filter(|it| !differing.contains(&it.0));
         if 2 * others.count() <= voters.len() {
             self.raise_corrupt();
@@ -125,13 +129,16 @@ impl Core {
     }
 
     fn agrees_with_most(&self) -> bool {
-        let (voters, comparison) = (&self.raft.membership().voters, &self.comparison);
+        let voters = &self.raft.membership().voters;
+        let comparison = &self.comparison;
         let is_open = |id| comparison.awaited.contains(id) || comparison.differing.contains(id);
         2 * voters.iter().filter(|it| !is_open(&it.0)).count() > voters.len()
     }
 
     fn raise_corrupt(&mut self) {
-        let (kind, member, raised) = (AlarmKind::Corrupt, self.id(), true);
+        let kind = AlarmKind::Corrupt;
+        let member = self.id();
+        let raised = true;
         let alarm = Alarm { kind, member };
         if self.store.reader().alarms().contains(&alarm) {
             return;

@@ -163,7 +163,8 @@ mod tests {
 
     /// Returns the second at which each decision is first made, during a stall of 100 seconds.
     fn seconds(percent_per_s: usize, others: impl Fn(u64) -> Option<u64>) -> [Option<u64>; 3] {
-        let (mut policy, mut first) = (Policy::default(), [None; 3]);
+        let mut policy = Policy::default();
+        let mut first = [None; 3];
         for second in 1..=100 {
             let seen = Observation {
                 wait_ms: 1000 * second,
@@ -217,7 +218,8 @@ mod tests {
 
     #[test]
     fn slow_write_latency_is_reported_for_two_seconds_after_the_write() {
-        let (mut waits, id) = (Waits::default(), PersistId(1));
+        let mut waits = Waits::default();
+        let id = PersistId(1);
         waits.begin(
             &[Persist {
                 id,

@@ -72,7 +72,8 @@ impl Core {
                 && peer.matched.0 + PROMOTE_LAG_MAX >= status.commit.0
         });
         if has_caught_up {
-            let (id, expected) = (late.id, None);
+            let id = late.id;
+            let expected = None;
             self.calls.queue.push_back(Requested {
                 origin: Origin::Intent,
                 request: MemberRequest {
@@ -86,7 +87,8 @@ impl Core {
 
     /// Proposes a correction if the stored timestamp of the last change is in the future.
     pub(super) fn correct_time(&mut self) {
-        let (now_ms, last_ms) = (self.time.unix_ms(), self.store.last_change_ms());
+        let now_ms = self.time.unix_ms();
+        let last_ms = self.store.last_change_ms();
         let attempt = Some((self.raft.term(), last_ms));
         let is_due = now_ms + CLOCK_TOLERANCE_MS < last_ms && self.own.corrected != attempt;
         let is_supported = self.store.feature_level() >= FeatureLevel::TIMESTAMPS;
@@ -143,7 +145,9 @@ impl Core {
         if self.own.publishing.is_some() || self.raft.leader().is_none() || self.stopping {
             return;
         }
-        let (id, name, urls) = (self.id(), &self.config.name, &self.config.client_urls);
+        let id = self.id();
+        let name = &self.config.name;
+        let urls = &self.config.client_urls;
         match self.members.iter().find(|member| member.id == id) {
             Some(me) if me.name != *name || me.client_urls != *urls => {}
             // During a repair, publish even if nothing changed. Applying this member's own entry

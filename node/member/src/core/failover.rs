@@ -139,7 +139,8 @@ impl Core {
         else {
             return;
         };
-        let (ours, now_us) = (self.raft.last(), self.time.us());
+        let ours = self.raft.last();
+        let now_us = self.time.us();
         let is_asking = self.raft.role() == RoleKind::PreCandidate;
         if *last < ours {
             mark!("failover: the candidate lacks entries");
@@ -170,7 +171,8 @@ impl Core {
     pub(super) fn advance_failover(&mut self) {
         let is_over = self.raft.leader().is_some() || self.exchanging || self.stopping;
         self.failover.take_if(|_| is_over);
-        let (term, now_us) = (self.raft.term(), self.time.us());
+        let term = self.raft.term();
+        let now_us = self.time.us();
         if (self.failover.as_mut()).is_some_and(|failover| failover.is_due(term, now_us)) {
             self.raft.campaign(&mut self.out);
         }

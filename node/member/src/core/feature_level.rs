@@ -173,7 +173,8 @@ impl Core {
         if self.levels.waiting.is_empty() {
             return;
         }
-        let (outcome, now_ms) = (self.level_request_outcome(), self.time.ms());
+        let outcome = self.level_request_outcome();
+        let now_ms = self.time.ms();
         let is_over =
             |(since_ms, _): &mut (u64, _)| outcome.is_some() || *since_ms + timeout_ms <= now_ms;
         for (_, reply) in self.levels.waiting.extract_if(.., is_over) {

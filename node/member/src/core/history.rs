@@ -61,7 +61,8 @@ impl Core {
             }
             return;
         };
-        let (now_ms, is_alone) = (self.time.ms(), self.is_only_voter());
+        let now_ms = self.time.ms();
+        let is_alone = self.is_only_voter();
         let is_repairing = self.is_repairing();
         let healing = self.healing.get_or_insert(Healing {
             ask_ms: now_ms,

@@ -137,7 +137,8 @@ mod tests {
     const ID: LeaseId = LeaseId(7);
 
     fn lease_of(ttl: u64, remaining_ms: Option<u64>) -> LeaseTimers {
-        let (mut timers, written) = (LeaseTimers::default(), LogIndex(1));
+        let mut timers = LeaseTimers::default();
+        let written = LogIndex(1);
         timers.set(
             ID,
             Some(Lease {

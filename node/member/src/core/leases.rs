@@ -156,7 +156,8 @@ impl Core {
         term: Term,
         questions: Vec<LeaseQuestion>,
     ) -> Vec<Option<u64>> {
-        let (now_ms, mut timers) = (self.time.ms(), self.own_timers(term));
+        let now_ms = self.time.ms();
+        let mut timers = self.own_timers(term);
         let answer = |LeaseQuestion { id, renews }| {
             if renews {
                 timers.as_mut()?.renew(LeaseId(id), now_ms)
@@ -172,7 +173,8 @@ impl Core {
         if self.leads() && self.leases.has_backlog && self.all_keep_up() {
             self.checkpoint_leases();
         }
-        let (leases, now_us) = (&mut self.leases, self.time.us());
+        let leases = &mut self.leases;
+        let now_us = self.time.us();
         if leases.due_us().is_some_and(|due_us| now_us < due_us) {
             return;
         }
@@ -205,7 +207,8 @@ impl Core {
     }
 
     fn ask_leader(&mut self, leader: u64, questions: Vec<LeaseQuestion>, replies: Vec<LeaseReply>) {
-        let (term, (passed, barrier)) = (self.raft.term(), Reply::channel());
+        let term = self.raft.term();
+        let (passed, barrier) = Reply::channel();
         self.reads.add(passed, self.time.ms());
         let call = self.own.next_counter();
         let answers = if self.leads() {
@@ -247,7 +250,8 @@ impl Core {
         if self.awaits_checkpoint() && !is_next {
             return;
         }
-        let (now_ms, reader) = (self.time.ms(), self.store.reader());
+        let now_ms = self.time.ms();
+        let reader = self.store.reader();
         // Expire nothing during a `CORRUPT` alarm: this leader may be the damaged member.
         if reader
             .alarms()
@@ -260,7 +264,8 @@ impl Core {
         let Some(timers) = self.own_timers(self.raft.term()) else {
             return;
         };
-        let (mut due, mut work) = (Vec::new(), 0);
+        let mut due = Vec::new();
+        let mut work = 0;
         while work < CHECKPOINT_WORK_MAX
             && let Some((id, remaining_ms)) = timers.pop_due(now_ms)
         {
@@ -275,7 +280,8 @@ impl Core {
         if due.is_empty() {
             return;
         }
-        let (seen, remaining) = (self.applied().index, due.clone());
+        let seen = self.applied().index;
+        let remaining = due.clone();
         let op = Op::Lease(LeaseOp::Checkpoint { seen, remaining });
         let command = Command {
             stamp_ms: self.time.unix_ms(),

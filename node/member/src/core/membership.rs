@@ -180,7 +180,8 @@ impl Core {
     }
 
     fn send_local_calls(&mut self) {
-        let (leads, term) = (self.leads(), self.raft.term());
+        let leads = self.leads();
+        let term = self.raft.term();
         let Some(leader) = self.raft.leader() else {
             return;
         };
@@ -195,7 +196,8 @@ impl Core {
             local.state = LocalState::Sent { leader, term };
             let request = local.request.clone();
             if leads {
-                let (origin, since_ms) = (Origin::Local(call), self.time.ms());
+                let origin = Origin::Local(call);
+                let since_ms = self.time.ms();
                 self.calls.queue.push_back(Requested {
                     origin,
                     request,
@@ -302,7 +304,8 @@ impl Core {
     }
 
     fn answer_in_force(&mut self) {
-        let (applied, reader) = (self.applied(), self.store().reader());
+        let applied = self.applied();
+        let reader = self.store().reader();
         let removed = self.removed.then(|| self.id());
         let outcome = |(call, local): (&u64, &LocalCall)| match local.state {
             // A removed member may never apply its own removal, so do not wait for that entry.
@@ -352,7 +355,8 @@ impl Core {
     /// Compare-and-set calls are safe to retry, so they are resent. Other calls fail. A removal of
     /// the old leader or of this member waits instead, because it causes such a change itself.
     pub(super) fn calls_after_leader_change(&mut self, leader: Option<MemberId>) {
-        let (term, own_id) = (self.raft.term(), self.id());
+        let term = self.raft.term();
+        let own_id = self.id();
         let mut unknown = Vec::new();
         for (&call, local) in &mut self.calls.local {
             let LocalState::Sent {

@@ -71,7 +71,8 @@ impl Core {
 
     /// Lets a follower with a slow disk keep receiving entries, while it has memory for them.
     pub(super) fn update_receipts(&mut self) {
-        let (waits, buffer_bytes) = (&self.resources.waits, self.config.limits.log_bytes);
+        let waits = &self.resources.waits;
+        let buffer_bytes = self.config.limits.log_bytes;
         let is_on = waits.wants_receipts(buffer_bytes, self.time.ms())
             && self.raft.leader().is_some_and(|it| self.speaks(it.0, 6));
         self.raft.set_receipts(is_on, &mut self.out);
@@ -95,9 +96,11 @@ impl Core {
 
     /// Runs once per tick. Returns how long the disk has hung, if the member must exit for that.
     pub fn watch_resources(&mut self, is_short: bool, lacks_space: bool) -> Option<u64> {
-        let (now_ms, limits, election_ms) =
-            (self.time.ms(), self.config.limits, self.config.election_ms);
-        let (synced, writable) = (self.store.log().synced().index, self.writable_index());
+        let now_ms = self.time.ms();
+        let limits = self.config.limits;
+        let election_ms = self.config.election_ms;
+        let synced = self.store.log().synced().index;
+        let writable = self.writable_index();
         let cannot_apply = is_short && self.store.log().is_over_limit();
         let has_old_leader = self
             .raft
@@ -256,7 +259,8 @@ impl Core {
     }
 
     fn publish_resources(&mut self, sheds_clients: bool) {
-        let (us, members) = (self.id(), &self.members);
+        let us = self.id();
+        let members = &self.members;
         let is_member = |id: u64| id == us || members.iter().any(|member| member.id == id);
         self.resources.reports.retain(|id, _| is_member(*id));
         let reports = &self.resources.reports;

@@ -35,13 +35,15 @@ fn undo(keyspace: &Keyspace) -> Option<(u64, MoveStep, u64)> {
 impl Core {
     /// Rolls back overdue keyspace moves. Followers track the deadlines too, in case they lead.
     pub(super) fn undo_stalled_moves(&mut self) {
-        let (table, now_ms) = (self.store.reader().keyspaces(), self.time.ms());
+        let table = self.store.reader().keyspaces();
+        let now_ms = self.time.ms();
         let before = std::mem::take(&mut self.stalled_moves);
         for keyspace in table.moving() {
             let Some((move_id, step, timeout_ms)) = undo(keyspace) else {
                 continue;
             };
-            let (name, generation) = (Arc::clone(&keyspace.name), keyspace.generation);
+            let name = Arc::clone(&keyspace.name);
+            let generation = keyspace.generation;
             let mut due_ms = *before.get(&generation).unwrap_or(&(now_ms + timeout_ms));
             if now_ms >= due_ms && self.leads() {
                 let action = if matches!(step, MoveStep::Thaw) {

@@ -57,7 +57,8 @@ impl Core {
     }
 
     pub(super) fn votes(&self) -> bool {
-        let (membership, us) = (self.raft.membership(), self.raft.id());
+        let membership = self.raft.membership();
+        let us = self.raft.id();
         membership.voters.contains(&us) || membership.outgoing.contains(&us)
     }
 

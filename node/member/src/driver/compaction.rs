@@ -98,7 +98,9 @@ mod tests {
     #[test]
     fn segment_rewrite_is_urgent_with_much_obsolete_data_or_low_disk_space() {
         let is_urgent = |total, free_bytes| {
-            let (in_use, dead_always, total_bytes) = (100, 10, 1600);
+            let in_use = 100;
+            let dead_always = 10;
+            let total_bytes = 1600;
             is_urgent(
                 Sizes {
                     total,

@@ -11,7 +11,8 @@ impl Driver {
         if !self.core.has_committed() {
             return Ok(false);
         }
-        let (clock, times) = (&self.shared.clock, &self.apply_times);
+        let clock = &self.shared.clock;
+        let times = &self.apply_times;
         let began_ns = clock.monotonic_ns();
         let mut since_ns = began_ns;
         let mut on_applied = |kind, done| {

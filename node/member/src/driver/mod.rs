@@ -186,7 +186,8 @@ impl Driver {
         // Nothing is served during a repair, because the state may lack acknowledged writes.
         let reader = (!self.core.is_repairing()).then(|| Arc::new(store.reader()));
         self.shared.reader.store(reader);
-        let (shared, metrics) = (Arc::clone(&self.shared), Arc::clone(&self.metrics));
+        let shared = Arc::clone(&self.shared);
+        let metrics = Arc::clone(&self.metrics);
         if let Some(hold) = &self.shared.backup_hold {
             store.log().hold(hold);
         }
@@ -328,7 +329,8 @@ impl Driver {
         if let Some(resized) = self.shared.resized() {
             self.core.resize_memory(resized);
         }
-        let (is_short, lacks_space) = (self.shared.volume.is_short(), self.disk.lacks_room());
+        let is_short = self.shared.volume.is_short();
+        let lacks_space = self.disk.lacks_room();
         let Some(hung_ms) = self.core.watch_resources(is_short, lacks_space) else {
             return Ok(());
         };

@@ -135,7 +135,8 @@ mod tests {
 
     #[test]
     fn urgent_work_never_rests_longer_than_other_work() {
-        let (took, bytes) = (Duration::from_millis(2), 256 << 10);
+        let took = Duration::from_millis(2);
+        let bytes = 256 << 10;
         for (bytes_per_s, expected_ms) in [(0.0, 0), (1e3, 6), (16_384_000.0, 2), (1e9, 0)] {
             let mut pace = Pace {
                 bytes_per_s,

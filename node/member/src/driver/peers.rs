@@ -21,7 +21,8 @@ impl Driver {
         let hinted = self.hints.keys().copied();
         let ids: BTreeSet<u64> = ids.chain(hinted).collect();
         let clock_ms = self.shared.clock.monotonic_ns() / 1_000_000;
-        let (mut connected, mut capabilities) = (BTreeMap::new(), Vec::new());
+        let mut connected = BTreeMap::new();
+        let mut capabilities = Vec::new();
         let is_refused = |id: &u64| self.transport.is_refused(*id);
         let refusing = ids.iter().copied().filter(is_refused).collect();
         self.core.set_refusing(refusing);

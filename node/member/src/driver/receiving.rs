@@ -43,7 +43,8 @@ impl Receiving {
         beat: Beat<'_>,
         save_seconds: Histogram,
     ) -> Result<Self, TransferError> {
-        let (trusted, manifest) = (shared.trusted_segments(), &offer.manifest);
+        let trusted = shared.trusted_segments();
+        let manifest = &offer.manifest;
         let dir = shared.history_dir();
         let receiver = SnapshotReceiver::begin_after(&trusted, disk, dir, manifest, beat)
             .map_err(TransferError::snapshot)?;

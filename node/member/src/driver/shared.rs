@@ -145,7 +145,8 @@ impl Shared {
     /// are the last installed snapshot's, until the member applies later entries, finds damage or
     /// closes its state machine.
     pub fn trusted_segments(&self) -> Arc<Verified> {
-        let (installed, reader) = (self.installed.load_full(), self.reader.load());
+        let installed = self.installed.load_full();
+        let reader = self.reader.load();
         let is_intact = reader.as_ref().is_some_and(|it| it.damage().is_none());
         if !is_intact || self.status.load().applied > installed.last.0 {
             return Arc::default();

@@ -76,9 +76,11 @@ impl PeerSink {
         let PeerMessage::Forward { term, commands } = message else {
             return;
         };
-        let (term, bytes_max) = (*term, self.shared.request_bytes_max);
+        let term = *term;
+        let bytes_max = self.shared.request_bytes_max;
         let is_short = self.shared.volume.is_short();
-        let (mut inadmissible, mut no_space) = (Vec::new(), Vec::new());
+        let mut inadmissible = Vec::new();
+        let mut no_space = Vec::new();
         commands.retain(|(counter, command)| {
             match kv::admit(command, from, bytes_max) {
                 Ok(added_bytes) if added_bytes > 0 && is_short => no_space.push(*counter),
@@ -162,7 +164,8 @@ impl Sink for PeerSink {
             match message {
                 PeerMessage::Pong { sent_ns } => self.observe_round_trip(from, *sent_ns),
                 PeerMessage::Time { sent_ns, unix_ms } => {
-                    let (sent_ms, now_ms) = (*sent_ns / 1_000_000, shared.now_ms());
+                    let sent_ms = *sent_ns / 1_000_000;
+                    let now_ms = shared.now_ms();
                     shared.time.lock().hear(from, *unix_ms, sent_ms, now_ms);
                 }
                 PeerMessage::BackupReport { report } => {
@@ -299,8 +302,10 @@ impl Sink for PeerSink {
         turn: SnapshotTurn,
         beat: Beat<'_>,
     ) -> Result<Box<dyn IncomingSnapshot>, TransferError> {
-        let (shared, storage) = (Arc::clone(&self.shared), &self.metrics.storage);
-        let (disk, clock) = (Arc::clone(&self.disk), Arc::clone(&shared.clock));
+        let shared = Arc::clone(&self.shared);
+        let storage = &self.metrics.storage;
+        let disk = Arc::clone(&self.disk);
+        let clock = Arc::clone(&shared.clock);
         let disk = Arc::new(TimedDisk::new(
             disk,
             clock,

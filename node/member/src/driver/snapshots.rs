@@ -156,7 +156,9 @@ impl Driver {
             .disk
             .lacks_room()
             .then_some("the write-ahead log is waiting for free disk space");
-        let (from, term, meta) = (snapshot.from, snapshot.term, &snapshot.meta);
+        let from = snapshot.from;
+        let term = snapshot.term;
+        let meta = &snapshot.meta;
         let judged = self.core.judge_snapshot(from, term, meta);
         if let Err(why) = full.map_or(judged, Err) {
             tracing::warn!(from = %MemberId(from), last = %meta.last, why, "rejected a snapshot");
@@ -202,7 +204,8 @@ impl Driver {
             turn,
             done,
         } = snapshot;
-        let (disk, options) = (Arc::clone(&self.history.disk), self.history.options);
+        let disk = Arc::clone(&self.history.disk);
+        let options = self.history.options;
         let shared = Arc::clone(&self.shared);
         let mut keys = Some(self.close_state());
         let thread = BackgroundThread::start("history", move || {
@@ -269,7 +272,8 @@ impl Driver {
         if is_complete && self.core.follows_snapshot(&exchange.meta) {
             let base = Box::new(exchange.meta.clone());
             self.on_disk(|told| DiskJob::SaveBase(base, told))?;
-            let (from, term) = (exchange.from, exchange.term);
+            let from = exchange.from;
+            let term = exchange.term;
             if !self
                 .core
                 .install_snapshot(from, term, exchange.meta.clone())

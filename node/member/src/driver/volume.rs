@@ -63,7 +63,8 @@ impl Volume {
     }
 
     fn begin_to_look(&self, due_ns: u64) -> bool {
-        let (set, seen) = (Ordering::Relaxed, Ordering::Relaxed);
+        let set = Ordering::Relaxed;
+        let seen = Ordering::Relaxed;
         let looking = self
             .next_look_ns
             .compare_exchange(due_ns, u64::MAX, set, seen);
@@ -112,7 +113,8 @@ mod tests {
 
     #[test]
     fn full_and_freed_disk_are_noticed_at_the_next_poll() {
-        let (disk, clock) = (SimDisk::new(0), Arc::new(HandClock::default()));
+        let disk = SimDisk::new(0);
+        let clock = Arc::new(HandClock::default());
         let volume = Volume::new(disk.door(), clock.clone());
         assert!(!volume.is_short());
         for is_full in [true, false] {

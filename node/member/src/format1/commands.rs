@@ -32,7 +32,8 @@ pub fn convert(old: &[u8]) -> Option<Arc<[u8]>> {
 
 pub fn members(old: &[u8]) -> Option<Members> {
     let mut from = Old::open(old)?;
-    let (cluster, backup_record) = (from.read::<ClusterInfo>()?, from.read()?);
+    let cluster = from.read::<ClusterInfo>()?;
+    let backup_record = from.read()?;
     let members = from.list(Old::member)?.into_iter();
     Some(Members {
         cluster,
@@ -87,7 +88,9 @@ impl<'a> Old<'a> {
 
     fn put(&mut self) -> Option<Put> {
         let [prev_kv, ignore_value, ignore_lease] = self.flags()?;
-        let (key, value, lease) = (self.read()?, self.read()?, self.read()?);
+        let key = self.read()?;
+        let value = self.read()?;
+        let lease = self.read()?;
         Some(Put {
             key,
             value,

@@ -39,7 +39,8 @@ pub fn into(
     old: &OldIdentity,
 ) -> Result<(), LifecycleError> {
     // The incarnation (start counter) rises by two: writing and verifying each open the directory.
-    let (id, incarnation) = (old.directory_id, old.incarnation + 2);
+    let id = old.directory_id;
+    let incarnation = old.incarnation + 2;
     let mut seeds = Vec::new();
     // Skip the data of a removed or stale member. It is never opened again, and may be incomplete.
     if let Some(identity) = old.member.filter(|it| !it.removed && !it.stale) {
@@ -91,7 +92,8 @@ fn convert_member(
         )
         .into());
     }
-    let (wal, id) = (format!("{dir}/{WAL_DIR}"), identity.directory_id);
+    let wal = format!("{dir}/{WAL_DIR}");
+    let id = identity.directory_id;
     write_log(disk, &wal, WalOptions::new(id, identity.incarnation), &log)?;
     let reading = WalOptions::new(id, identity.incarnation + 1);
     if !log_matches(disk, &wal, reading, &log)?
@@ -171,7 +173,8 @@ fn write_history(
     })?;
     summary.advance(manifest.installed.as_ref().map(|(mark, _)| *mark));
     if summary.members.is_bootstrapped() {
-        let (kind, bytes) = (MetaKind::Membership, &summary.members.encode());
+        let kind = MetaKind::Membership;
+        let bytes = &summary.members.encode();
         new.append(&Record::Meta {
             kind,
             key: MEMBERS_ROW,

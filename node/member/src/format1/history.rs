@@ -66,7 +66,9 @@ impl Manifest {
             checked(&bytes, b"QRREVSEG\x01\0", SEGMENT_HEADER_BYTES)
                 .filter(|header| u64_at(header, 16) == *nonce)
                 .ok_or_else(is_damaged)?;
-            let (mut at, mut records, mut has_footer) = (SEGMENT_HEADER_BYTES, Vec::new(), false);
+            let mut at = SEGMENT_HEADER_BYTES;
+            let mut records = Vec::new();
+            let mut has_footer = false;
             while !has_footer && let Some((kind, body)) = frame(&bytes, &mut at, *nonce) {
                 has_footer = FOOTER.contains(&kind);
                 if kind == MARK {

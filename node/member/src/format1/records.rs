@@ -86,7 +86,9 @@ fn decode_identity(file: &'static str, bytes: &[u8]) -> OldIdentity {
             .try_into()
             .expect("the slice has 16 bytes")
     };
-    let (directory_id, incarnation, flags) = (id_at(24), u64_at(bytes, 40), u64_at(bytes, 88));
+    let directory_id = id_at(24);
+    let incarnation = u64_at(bytes, 40);
+    let flags = u64_at(bytes, 88);
     let member = (u32_at(bytes, 12) == 1).then(|| Identity {
         cluster_uuid: id_at(48),
         cluster_id: u64_at(bytes, 64),
@@ -156,7 +158,10 @@ pub fn membership(from: &mut Reader<'_>) -> Option<Membership> {
         let ids = from.take(8 * count).ok()?.chunks_exact(8);
         Some(ids.map(|id| MemberId(u64_at(id, 0))).collect())
     };
-    let (voters, outgoing, learners, learners_next) = (set(0)?, set(2)?, set(4)?, set(6)?);
+    let voters = set(0)?;
+    let outgoing = set(2)?;
+    let learners = set(4)?;
+    let learners_next = set(6)?;
     let length = u32::from_le_bytes(from.read().ok()?);
     let leave_context = match from.take(length as usize).ok()? {
         [] => [].into(),

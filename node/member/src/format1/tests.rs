@@ -112,7 +112,8 @@ fn files(disk: &SimDisk) -> Vec<(String, Vec<u8>)> {
 
 #[test]
 fn replaying_the_migrated_wal_matches_the_migrated_revision_log() {
-    let (migrated, replayed) = (old_disk(), old_disk());
+    let migrated = old_disk();
+    let replayed = old_disk();
     replayed.remove_file("history/MANIFEST");
     let [migrated, replayed] = [migrated, replayed].map(|disk| {
         run(&disk).unwrap();
@@ -141,7 +142,8 @@ fn a_crash_before_any_operation_of_the_migration_loses_nothing() {
     let before = whole.operations();
     run(&whole).unwrap();
     let operations = whole.operations() - before;
-    let (expected, original) = (contents(&whole), files(&old));
+    let expected = contents(&whole);
+    let original = files(&old);
     let mut formats = Vec::new();
     for done in 0..operations {
         let disk = old.fork(done);

@@ -126,7 +126,8 @@ pub fn read(disk: &dyn Disk, log_id: &[u8; 16]) -> Result<Log, Error> {
 fn replay(segments: Vec<Segment>) -> Option<Log> {
     let mut log = Log::default();
     // `is_damaged`: later entries are lost. `is_repairing`: the leader has not resent them all yet.
-    let (mut is_damaged, mut is_repairing) = (false, false);
+    let mut is_damaged = false;
+    let mut is_repairing = false;
     // The number and the last checksum of the previous segment, if it was sealed.
     let mut previous: Option<Option<(u32, u32)>> = None;
     for segment in segments {

@@ -26,7 +26,8 @@ impl Lifecycle {
     /// hanging later. One matching seed is enough. If none responds, the join proceeds anyway,
     /// because the leader dials this member.
     pub fn join(&mut self, join: &Join, is_log_closed: bool) -> Result<(), AdminError> {
-        let (cluster_uuid, member_id) = (join.cluster_uuid, join.member_id);
+        let cluster_uuid = join.cluster_uuid;
+        let member_id = join.member_id;
         self.check_displaced(join)?;
         if !is_log_closed {
             let text = "the removed member's write-ahead log is still waiting for the disk; try \

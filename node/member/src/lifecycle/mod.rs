@@ -162,8 +162,8 @@ impl Lifecycle {
                             self.wait(&RequestError::Unjoined)?
                         }
                         InitialState::New => {
-                            let (name, urls) =
-                                (&self.config.name, &self.config.advertise_peer_urls);
+                            let name = &self.config.name;
+                            let urls = &self.config.advertise_peer_urls;
                             let new =
                                 genesis::from_static_list(name, urls, &initial_cluster, &token)?;
                             self.create_member(&new, Origin::Empty)?;
@@ -226,7 +226,8 @@ impl Lifecycle {
         };
         quarantined.map_err(LifecycleError::Quarantine)?;
         let mut seen = self.seen.lock();
-        let (disk, dir) = (&self.env.disk, &mut self.dir);
+        let disk = &self.env.disk;
+        let dir = &mut self.dir;
         let opened = match origin {
             Origin::Empty => genesis::create_member(disk, dir, &mut seen, new)?,
             Origin::Restored(how, _) => restore::adopt_restored(disk, dir, &mut seen, new, &how)?,
@@ -309,7 +310,8 @@ impl Lifecycle {
             [] => &self.config.advertise_peer_urls,
             urls => urls,
         };
-        let (uuid, epoch) = (bootstrap.cluster_uuid, self.config.epoch);
+        let uuid = bootstrap.cluster_uuid;
+        let epoch = self.config.epoch;
         let new = genesis::bootstrap(uuid, epoch, bootstrap.member_id, urls);
         self.become_member(&new, origin)
     }

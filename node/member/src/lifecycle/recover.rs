@@ -30,7 +30,8 @@ use std::sync::Arc;
 impl Lifecycle {
     /// Waits until `Recover` or `Join` admits the fenced directory to the new epoch.
     pub(super) fn stay_fenced(&mut self, identity: Identity) -> Result<Idle, LifecycleError> {
-        let (epoch, told) = (identity.epoch, self.config.epoch);
+        let epoch = identity.epoch;
+        let told = self.config.epoch;
         tracing::warn!(
             member = %identity.member_id,
             epoch,
@@ -76,10 +77,8 @@ impl Lifecycle {
                     .to_owned(),
             ));
         };
-        let (cluster_uuid, epoch) = (
-            identity.cluster_uuid,
-            self.config.epoch.max(identity.epoch + 1),
-        );
+        let cluster_uuid = identity.cluster_uuid;
+        let epoch = self.config.epoch.max(identity.epoch + 1);
         self.config.epoch = epoch;
         let recover = Recover {
             cluster_uuid,

@@ -71,10 +71,8 @@ fn adopt(
             "only a new cluster is restored".to_owned(),
         ));
     };
-    let (term, index) = (
-        Term(store.applied().term.0 + 1),
-        store.applied().index.next(),
-    );
+    let term = Term(store.applied().term.0 + 1);
+    let index = store.applied().index.next();
     let first = SnapshotMeta {
         last: EntryId { term, index },
         membership: Membership::clone(membership),

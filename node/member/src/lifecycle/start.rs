@@ -30,7 +30,8 @@ impl Lifecycle {
             Some(opened) => opened,
             None => directory.open_log(directory.log_options())?,
         };
-        let (history_disk, mut options) = (self.history_disk(), directory.history_options());
+        let history_disk = self.history_disk();
+        let mut options = directory.history_options();
         options.tail_bytes_max = self.limits.log_bytes as u64;
         options.segment_bytes = self.limits.segment_bytes;
         let (mut store, restored) =
@@ -60,7 +61,8 @@ impl Lifecycle {
         core.set_quarantined(self.shared.quarantine.reason().is_some());
         let local = self.local(&identity);
         self.transport.identify(Some(local.clone()));
-        let (shared, metrics) = (Arc::clone(&self.shared), Arc::clone(&self.metrics));
+        let shared = Arc::clone(&self.shared);
+        let metrics = Arc::clone(&self.metrics);
         let clock = Arc::clone(&shared.clock);
         let disk = DiskThread::start(wal, Arc::clone(&shared.turns), clock, Arc::clone(&metrics))
             .map_err(LifecycleError::Thread)?;
@@ -94,7 +96,8 @@ impl Lifecycle {
 
     /// Returns the disk for the revision log, wrapped so that its syncs are timed.
     fn history_disk(&self) -> Arc<dyn Disk> {
-        let (disk, clock) = (Arc::clone(&self.env.disk), Arc::clone(&self.shared.clock));
+        let disk = Arc::clone(&self.env.disk);
+        let clock = Arc::clone(&self.shared.clock);
         let times = self.metrics.storage.history_sync_seconds.clone();
         Arc::new(TimedDisk::new(disk, clock, times))
     }

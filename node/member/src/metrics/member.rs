@@ -232,7 +232,8 @@ impl NetworkMetrics {
 
     /// Returns the metrics of one peer, and creates their series.
     pub fn peer(&self, local: u64, remote: u64) -> PeerMetrics {
-        let (local, remote) = (format!("{local:x}"), format!("{remote:x}"));
+        let local = format!("{local:x}");
+        let remote = format!("{remote:x}");
         let one = [remote.as_str()];
         let both = [local.as_str(), remote.as_str()];
         self.known.with_label_values(&both).set(1);
@@ -257,8 +258,10 @@ impl NetworkMetrics {
 
     /// Deletes the series of a removed member.
     pub fn forget(&self, local: u64, remote: u64) {
-        let (local, remote) = (format!("{local:x}"), format!("{remote:x}"));
-        let (one, both) = ([remote.as_str()], [local.as_str(), remote.as_str()]);
+        let local = format!("{local:x}");
+        let remote = format!("{remote:x}");
+        let one = [remote.as_str()];
+        let both = [local.as_str(), remote.as_str()];
         // Errors are ignored, because they only mean that a series does not exist.
         for gauge in [&self.active, &self.known] {
             let _ = gauge.remove_label_values(&both);

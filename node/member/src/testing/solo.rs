@@ -151,7 +151,8 @@ impl Solo {
         };
         let stop = Arc::new(AtomicBool::new(false));
         let hold_reads = Arc::new(AtomicBool::new(false));
-        let (shared, stopped) = (Arc::clone(&handle.shared), Arc::clone(&stop));
+        let shared = Arc::clone(&handle.shared);
+        let stopped = Arc::clone(&stop);
         let hold = Arc::clone(&hold_reads);
         let compactor = store.compactor();
         let thread = std::thread::spawn(move || run(&shared, store, &hold, &stopped));

@@ -335,7 +335,8 @@ impl TestCluster {
     }
 
     pub(super) fn swap(&self, one: usize, other: usize) {
-        let (one, other) = (&self.slots[one].dir, &self.slots[other].dir);
+        let one = &self.slots[one].dir;
+        let other = &self.slots[other].dir;
         let aside = self.root.path().join("aside");
         fs::rename(one, &aside).unwrap();
         fs::rename(other, one).unwrap();
@@ -429,7 +430,8 @@ impl TestCluster {
 
     /// Proposes a put without waiting for its result.
     pub(super) fn put_and_forget(&self, slot: usize, key: &str) {
-        let (handle, key) = (self.handle(slot), key.to_owned());
+        let handle = self.handle(slot);
+        let key = key.to_owned();
         let put = Put {
             key: key.into(),
             value: "?".into(),
@@ -543,11 +545,10 @@ impl TestCluster {
     /// Writes new keys through a member in sequence, until the writer or the member is stopped.
     pub(super) fn write_until_stopped(&self, slot: usize, round: usize) -> Writer {
         let handle = self.handle(slot);
-        let (stop, count) = (
-            Arc::new(AtomicBool::new(false)),
-            Arc::new(AtomicUsize::new(0)),
-        );
-        let (told, counted) = (Arc::clone(&stop), Arc::clone(&count));
+        let stop = Arc::new(AtomicBool::new(false));
+        let count = Arc::new(AtomicUsize::new(0));
+        let told = Arc::clone(&stop);
+        let counted = Arc::clone(&count);
         let task = self.runtime.spawn(async move {
             let mut acknowledged = Vec::new();
             let mut number = 0;

@@ -67,7 +67,8 @@ fn f12_leader_with_a_nearly_full_disk_transfers_leadership() {
 fn a_leader_with_a_full_disk_repeats_a_transfer_that_failed() {
     let mut cluster = TestCluster::of_static(3);
     let full = cluster.await_leader();
-    let (behind, other) = ((full + 1) % 3, (full + 2) % 3);
+    let behind = (full + 1) % 3;
+    let other = (full + 2) % 3;
     cluster.kill(behind);
     cluster.put(full, "a", "1");
     cluster.kill(other);

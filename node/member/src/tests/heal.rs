@@ -36,7 +36,8 @@ fn rot_at(cluster: &TestCluster, slot: usize, eighths: u64) {
         .map(|path| (fs::metadata(&path).unwrap().len(), path));
     let (len, path) = segments.max().unwrap();
     let file = OpenOptions::new().read(true).write(true).open(path);
-    let (file, mut byte) = (file.unwrap(), [0]);
+    let file = file.unwrap();
+    let mut byte = [0];
     file.read_exact_at(&mut byte, len / 8 * eighths).unwrap();
     file.write_all_at(&[byte[0] ^ 0x10], len / 8 * eighths)
         .unwrap();

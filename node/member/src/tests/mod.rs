@@ -206,7 +206,8 @@ fn learner_joins_and_is_promoted_and_a_removed_member_cannot_return() {
     cluster.wait_for("the refusal to be counted", || {
         cluster.series(leader, refused) >= 1.0
     });
-    let (victim, id) = (2, cluster.id(2));
+    let victim = 2;
+    let id = cluster.id(2);
     let view = cluster.membership(leader);
     let after = cluster
         .block_on(cluster.handle(leader).member_remove(id, Some(view.index)))
@@ -684,7 +685,8 @@ fn c11_leader_can_be_removed_from_a_cluster_of_two_or_four_voters() {
     for voters in [2, 4] {
         let cluster = TestCluster::of_static(voters);
         let leader = cluster.await_leader();
-        let (id, other) = (cluster.id(leader), (leader + 1) % voters);
+        let id = cluster.id(leader);
+        let other = (leader + 1) % voters;
         cluster.wait_for("the removal", || {
             let _refused_while_young =
                 cluster.block_on(cluster.handle(other).member_remove(id, None));

@@ -115,7 +115,8 @@ fn await_one_revision_log(cluster: &TestCluster, slot: usize) {
 /// acknowledgments then depend on the repaired member.
 fn repairs_itself(cluster: &mut TestCluster, what: &str, harm: Harm, round: usize) {
     let leader = cluster.await_leader();
-    let (victim, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let victim = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     put(cluster, leader, &format!("before-{round}"));
     cluster.current_value(victim, &format!("before-{round}"));
     cluster.stop(victim);

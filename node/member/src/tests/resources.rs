@@ -16,7 +16,8 @@ pub(super) fn with_limits(limits: Limits) -> TestCluster {
 pub(super) fn stall(cluster: &TestCluster, slot: usize, part: &'static str) {
     cluster.gate(slot).close(part);
     cluster.put(slot, "during", "x");
-    let (id, other) = (cluster.id(slot), cluster.handle((slot + 1) % 3));
+    let id = cluster.id(slot);
+    let other = cluster.handle((slot + 1) % 3);
     cluster.wait_long_for("a peer to name the stalled member", || {
         other.status().resources.stalled.contains(&id)
     });

@@ -181,7 +181,8 @@ fn read_pair(
     certificate: &Path,
     key: &Path,
 ) -> Result<CertifiedKey, FileError> {
-    let (certificate_name, key_name) = (shown(certificate), shown(key));
+    let certificate_name = shown(certificate);
+    let key_name = shown(key);
     let chain = files::certificates(&certificate_name, &files::read(certificate)?)?;
     let private = files::private_key(&key_name, &files::read(key)?)?;
     files::pair(crypto, (&certificate_name, chain), (&key_name, private))
@@ -239,7 +240,8 @@ fn trust(ca: &Path, settings: &PortTls) -> Result<Arc<Trust>, FileError> {
 /// running node can load a renewed one without a restart, and a stopped node cannot be managed.
 fn doubt_validity(leaf: &Certificate, path: &Path, clock: &dyn Clock, doubts: &mut Vec<String>) {
     let now_s = i64::try_from(clock.unix_ms() / 1000).unwrap_or(i64::MAX);
-    let (path, now) = (path.display(), certificate::utc(now_s));
+    let path = path.display();
+    let now = certificate::utc(now_s);
     if leaf.not_after_s < now_s {
         doubts.push(format!(
             "{path}: the certificate expired on {} (the current time is {now}); replace the file, \

@@ -151,7 +151,8 @@ impl Port {
     /// Returns whether this port appears to accept every client of `other`, because both trust the
     /// same CA and this port does not restrict names.
     pub(super) fn admits_callers_of(&self, other: &Self) -> bool {
-        let (ours, theirs) = (self.current.load(), other.current.load());
+        let ours = self.current.load();
+        let theirs = other.current.load();
         let (Some(ours), Some(theirs)) = (&ours.roots, &theirs.roots) else {
             return false;
         };

@@ -82,7 +82,8 @@ pub struct PortTls {
 impl PortTls {
     /// Creates settings that present this certificate and do not request client certificates.
     pub fn new(cert_file: impl Into<PathBuf>, key_file: impl Into<PathBuf>) -> Self {
-        let (cert, key) = (cert_file.into(), key_file.into());
+        let cert = cert_file.into();
+        let key = key_file.into();
         Self::showing(Own::Files { cert, key })
     }
 

@@ -43,7 +43,8 @@ fn shake(
     let name = host.to_owned().try_into().unwrap();
     let mut caller = Connection::Client(ClientConnection::new(client, name).unwrap());
     let mut callee = Connection::Server(ServerConnection::new(server).unwrap());
-    let (mut caller_error, mut callee_error) = (None, None);
+    let mut caller_error = None;
+    let mut callee_error = None;
     for _ in 0..20 {
         carry(&mut caller, &mut callee, &mut callee_error);
         carry(&mut callee, &mut caller, &mut caller_error);
@@ -91,7 +92,8 @@ fn peers_with_the_same_ca_accept_each_other() {
 #[test]
 fn invalid_certificate_is_rejected_with_the_reason() {
     let dir = TempDir::new().unwrap();
-    let (ca, foreign) = (TestCa::new("ca"), TestCa::new("foreign"));
+    let ca = TestCa::new("ca");
+    let foreign = TestCa::new("foreign");
     let good = peer(dir.path(), "good", &ca.leaf("good", LOCAL), &ca.pem);
     let expired = ca.leaf_of_years("late", LOCAL, 2001..2020);
     let early = ca.leaf_of_years("early", LOCAL, 2090..2100);
@@ -196,7 +198,8 @@ fn a_revoked_certificate_is_refused() {
 #[test]
 fn port_enforces_its_client_certificate_policy() {
     let dir = TempDir::new().unwrap();
-    let (ca, foreign) = (TestCa::new("ca"), TestCa::new("foreign"));
+    let ca = TestCa::new("ca");
+    let foreign = TestCa::new("foreign");
     let (certificate, key) = put_leaf(dir.path(), "port", &ca.leaf("port", LOCAL));
     let plain = PortTls::new(certificate, key);
     let mut optional = plain.clone().mutual(put(dir.path(), "ca.crt", &ca.pem));
@@ -397,19 +400,19 @@ fn an_expired_certificate_never_replaces_a_valid_one() {
 
 #[test]
 fn trusted_ca_is_accepted_as_a_client_certificate_while_valid() {
-    let (dir, ca) = (TempDir::new().unwrap(), TestCa::new("ca"));
+    let dir = TempDir::new().unwrap();
+    let ca = TestCa::new("ca");
     for (last_year, is_trusted, is_let_in) in [
         (2100, true, true),
         (2001, true, false),
         (2100, false, false),
     ] {
-        let (mut params, key) = (
-            rcgen::CertificateParams::default(),
-            rcgen::KeyPair::generate().unwrap(),
-        );
+        let mut params = rcgen::CertificateParams::default();
+        let key = rcgen::KeyPair::generate().unwrap();
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
         params.not_after = rcgen::date_time_ymd(last_year, 1, 1);
-        let (cert, key) = (params.self_signed(&key).unwrap().pem(), key.serialize_pem());
+        let cert = params.self_signed(&key).unwrap().pem();
+        let key = key.serialize_pem();
         let trusted = format!("{}{}", ca.pem, if is_trusted { &cert } else { "" });
         let mut member = peer(dir.path(), "member", &ca.leaf("member", LOCAL), &trusted);
         member.dial_with = Some(put_leaf(dir.path(), "own", &TestLeaf { cert, key }));

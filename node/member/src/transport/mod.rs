@@ -217,7 +217,8 @@ impl Transport {
                 Some(link) => link.set_urls(urls),
                 None if id == local.member || urls.is_empty() => {}
                 None => {
-                    let (local, sink) = (Arc::clone(&local), Arc::clone(&self.sink));
+                    let local = Arc::clone(&local);
+                    let sink = Arc::clone(&self.sink);
                     // The peer may have connected already, and does not repeat its hello.
                     let advertised = self.acceptor.advertised_by(id);
                     let link = sender::Link::start(id, urls.clone(), advertised, local, sink)?;

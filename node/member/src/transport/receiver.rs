@@ -105,7 +105,8 @@ impl Acceptor {
         ] {
             for listener in listeners {
                 addresses.push(listener.local_addr()?);
-                let (shared, tls) = (Arc::clone(&shared), tls.clone());
+                let shared = Arc::clone(&shared);
+                let tls = tls.clone();
                 let work = move || accept(&shared, &*listener, tls.as_ref());
                 threads.push(spawn("peer-accept", work)?);
             }
@@ -205,7 +206,8 @@ fn accept(shared: &Arc<Shared>, listener: &dyn Listener, tls: Option<&Arc<Port>>
                 },
             );
         }
-        let (thread, tls) = (Arc::clone(shared), tls.cloned());
+        let thread = Arc::clone(shared);
+        let tls = tls.cloned();
         let spawned = spawn("peer-receive", move || {
             if let Err(reason) = serve(&thread, number, from, &stream, tls.as_deref()) {
                 report(&thread, from, &reason);
@@ -305,7 +307,8 @@ fn serve(
         Purpose::Snapshot => {
             expect_silence(&**socket)?;
             if let Some(turn) = turn {
-                let (to, from) = (local.member, hello.from);
+                let to = local.member;
+                let from = hello.from;
                 transfer::receive(&*shared.sink, to, from, turn, &mut reader, &stream);
             }
             Ok(())
@@ -468,7 +471,8 @@ fn admit(
 
 /// Rejects a caller that could not apply the log or open a snapshot of this cluster.
 fn level_refusal(shared: &Shared, hello: &Hello) -> Option<HelloRefusal> {
-    let (caller, level) = (&hello.capabilities, shared.sink.feature_level());
+    let caller = &hello.capabilities;
+    let level = shared.sink.feature_level();
     if caller.max_level >= level || hello.purpose == Purpose::Confirm {
         None
     } else if caller.protocol == PROTOCOL_MIN {
@@ -590,7 +594,8 @@ mod tests {
             all: &all,
             bytes: 0,
         };
-        let (mut one, mut other) = (room(), room());
+        let mut one = room();
+        let mut other = room();
         assert!(one.grow_to(1 << 20) && one.grow_to(UNFINISHED_BYTES_MAX));
         assert!(!other.grow_to(1));
         drop((one, other));

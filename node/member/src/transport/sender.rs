@@ -400,7 +400,8 @@ impl Link {
         if reply.member != self.peer {
             return Err(ConnectError::RefusedHere(HelloRefusal::OtherMember));
         }
-        let (peer, level) = (reply.capabilities, self.sink.feature_level());
+        let peer = reply.capabilities;
+        let level = self.sink.feature_level();
         if peer.max_level < level {
             return Err(ConnectError::PeerTooOld { peer, level });
         }

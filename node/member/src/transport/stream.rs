@@ -162,7 +162,8 @@ impl PeerStream {
             None => (self.socket.write_now(bytes)?, false),
             Some(_) if bytes.len() > ENCRYPTED_NOW_BYTES_MAX => (0, false),
             Some(session) => {
-                let (tls, mut socket) = (&mut session.lock().tls, NonBlocking(&*self.socket));
+                let tls = &mut session.lock().tls;
+                let mut socket = NonBlocking(&*self.socket);
                 let accepted = tls.writer().write(bytes)?;
                 while tls.wants_write() && tls.write_tls(&mut socket)? > 0 {}
                 (accepted, tls.wants_write())

@@ -276,7 +276,8 @@ impl Drop for Peer {
 
 #[test]
 fn leader_is_reported_down_once_its_transport_stops() {
-    let (mut leader, mut follower) = (Peer::start(), Peer::start());
+    let mut leader = Peer::start();
+    let mut follower = Peer::start();
     leader.identify(1, 7);
     follower.identify(2, 7);
     follower.recorder.state.lock().leader = Some(1);
@@ -294,7 +295,8 @@ fn leader_is_reported_down_once_its_transport_stops() {
 
 #[test]
 fn at_most_once_messages_are_not_kept_for_a_later_connection() {
-    let (mut a, mut b) = (Peer::start(), Peer::start());
+    let mut a = Peer::start();
+    let mut b = Peer::start();
     a.identify(1, 7);
     a.dial(&b, 2);
     let once: Vec<PeerMessage> = every_message()
@@ -320,7 +322,8 @@ fn at_most_once_messages_are_not_kept_for_a_later_connection() {
 
 #[test]
 fn message_sent_before_connecting_is_delivered_afterward() {
-    let (mut a, mut b) = (Peer::start(), Peer::start());
+    let mut a = Peer::start();
+    let mut b = Peer::start();
     a.identify(1, 7);
     a.dial(&b, 2);
     a.send(2, &PeerMessage::Ping { sent_ns: 1 });
@@ -337,7 +340,8 @@ fn message_sent_before_connecting_is_delivered_afterward() {
 
 #[test]
 fn only_the_last_message_to_a_disconnected_peer_is_kept() {
-    let (mut a, mut b) = (Peer::start(), Peer::start());
+    let mut a = Peer::start();
+    let mut b = Peer::start();
     a.identify(1, 7);
     a.dial(&b, 2);
     for sent_ns in 1..=100 {
@@ -357,7 +361,8 @@ fn only_the_last_message_to_a_disconnected_peer_is_kept() {
 
 #[test]
 fn large_message_arrives_intact_and_in_order() {
-    let (mut a, mut b) = (Peer::start(), Peer::start());
+    let mut a = Peer::start();
+    let mut b = Peer::start();
     a.identify(1, 7);
     b.identify(2, 7);
     a.dial(&b, 2);
@@ -394,7 +399,8 @@ fn foreign_stale_and_misdirected_callers_are_rejected_with_a_reason() {
         ("a stale copy", (1, 2, 7), Some(1), Stale(SEEN)),
     ];
     for (label, (epoch, member, uuid), stale, expected) in cases {
-        let (mut a, mut b) = (Peer::start(), Peer::start());
+        let mut a = Peer::start();
+        let mut b = Peer::start();
         a.identify(1, 7);
         b.identify_in(epoch, member, uuid, member);
         b.recorder.state.lock().stale = stale;
@@ -407,7 +413,8 @@ fn foreign_stale_and_misdirected_callers_are_rejected_with_a_reason() {
 
 #[test]
 fn message_with_a_forged_sender_is_not_delivered() {
-    let (mut a, mut b) = (Peer::start(), Peer::start());
+    let mut a = Peer::start();
+    let mut b = Peer::start();
     a.identify(1, 7);
     b.identify(2, 7);
     a.dial(&b, 2);
@@ -439,7 +446,8 @@ fn message_with_a_forged_sender_is_not_delivered() {
 
 #[test]
 fn malformed_input_closes_only_the_offending_connection() {
-    let (mut a, mut b) = (Peer::start(), Peer::start());
+    let mut a = Peer::start();
+    let mut b = Peer::start();
     a.identify(1, 7);
     b.identify(2, 7);
     a.dial(&b, 2);
@@ -473,7 +481,8 @@ fn a_node_without_identity_may_ask_for_the_membership() {
 
 #[test]
 fn second_incoming_snapshot_is_rejected_until_the_first_is_released() {
-    let (mut a, mut b) = (Peer::start(), Peer::start());
+    let mut a = Peer::start();
+    let mut b = Peer::start();
     a.identify(1, 7);
     b.identify(2, 7);
     let local = a.transport.who.load_full().unwrap();

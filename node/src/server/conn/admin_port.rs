@@ -38,7 +38,8 @@ pub async fn serve(
     };
     let (ready, accepted) = mpsc::channel(CONNECTIONS_MAX);
     let accepting = accept(&context, listener, ready, &shutdown);
-    let (name, tls) = (context.config.name.clone(), context.tls.clone());
+    let name = context.config.name.clone();
+    let tls = context.tls.clone();
     let switcher = context.service.switcher().cloned();
     let switch = switcher.map(|switcher| switch_server(switcher, tls.client.is_some()));
     let serving = tonic::transport::Server::builder()

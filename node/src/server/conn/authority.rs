@@ -58,7 +58,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for Authorities<S> {
         task: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (this, start) = (self.get_mut(), buffer.filled().len());
+        let this = self.get_mut();
+        let start = buffer.filled().len();
         while this.checked == 0 {
             ready!(Pin::new(&mut this.inner).poll_read(task, buffer))?;
             let input = &mut buffer.filled_mut()[start..];
@@ -281,13 +282,15 @@ mod tests {
             (HEADERS, url, &replaced),
             (HEADERS, host, host),
         ];
-        let (mut sent, mut expected) = (vec![7; PREFACE_BYTES], vec![7; PREFACE_BYTES]);
+        let mut sent = vec![7; PREFACE_BYTES];
+        let mut expected = vec![7; PREFACE_BYTES];
         for (kind, before, after) in cases {
             sent.extend(frame(kind, before));
             expected.extend(frame(kind, after));
         }
         for piece_bytes in 1..=sent.len() {
-            let ((mut client, server), mut found) = (tokio::io::duplex(piece_bytes), Vec::new());
+            let (mut client, server) = tokio::io::duplex(piece_bytes);
+            let mut found = Vec::new();
             let write = async {
                 client.write_all(&sent).await.unwrap();
                 client.shutdown().await.unwrap();

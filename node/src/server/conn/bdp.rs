@@ -143,7 +143,8 @@ mod tests {
 
     #[tokio::test]
     async fn bdp_pong_is_delayed_until_enough_data_is_sent() {
-        let (small, head) = (data_head(0), data_head(BETWEEN_BYTES));
+        let small = data_head(0);
+        let head = data_head(BETWEEN_BYTES);
         assert_eq!(sent(&[PONG, &small]).await, small);
         let large = [7; BETWEEN_BYTES];
         let found = sent(&[PONG, &head, &large[1..], &[7]]).await;

@@ -65,7 +65,8 @@ async fn serve_one(context: Arc<Context>, stream: TcpStream, has_tls: bool) {
         None => Some(Accepted::Left(stream)),
     };
     let Some(stream) = stream else { return };
-    let (stop, caller) = (context.shutdown.clone(), secure::caller(&stream));
+    let stop = context.shutdown.clone();
+    let caller = secure::caller(&stream);
     let connection = &Connection::new(context, caller, has_tls, Surface::Http);
     let answer = |head: request::Parts, body| async move { answer(connection, &head, body).await };
     http1_with(stream, stop, answer).await;

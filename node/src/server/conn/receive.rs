@@ -164,7 +164,8 @@ async fn hold_back(body: &mut Pieces, whole: &mut Blocks, mut held: Held) -> Unr
 /// Reads the rest of a rejected HTTP/1 body. Closing the connection would reset it, and a client
 /// that first sends its whole request would never read the response.
 pub async fn discard(mut body: Incoming) {
-    let (began, mut bytes) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut bytes = 0;
     while bytes < DISCARDED_BYTES_MAX
         && let Ok(Some(Ok(frame))) = timeout_at(due(began, bytes), body.frame()).await
     {

@@ -283,7 +283,8 @@ fn bootstrapped(admin: &AdminService, already: bool) -> Response<pb::BootstrapRe
 
 fn declared(asked: pb::DeclareAuthRequest) -> Result<Declared, tonic::Status> {
     let user = |user: pb::DeclaredUser| {
-        let (password, roles) = (user.password, user.roles.into_iter().collect());
+        let password = user.password;
+        let roles = user.roles.into_iter().collect();
         (user.name, DeclaredUser { password, roles })
     };
     let permission = |declared: pb::DeclaredPermission| Permission {

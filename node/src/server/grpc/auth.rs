@@ -55,7 +55,8 @@ pub async fn answer(
         AuthRpc::RoleGet => {
             let pb::AuthRoleGetRequest { role } = decode(message)?;
             let (revision, permissions) = call.permissions_of(&role).await?;
-            let (header, perm) = (header(revision), permissions.iter().map(to_wire).collect());
+            let header = header(revision);
+            let perm = permissions.iter().map(to_wire).collect();
             encode(&pb::AuthRoleGetResponse { header, perm })
         }
         _ => {
@@ -72,7 +73,8 @@ async fn change(call: Call<'_>, rpc: AuthRpc, message: Bytes) -> Result<AuthOp, 
         AuthRpc::AuthDisable => AuthOp::Disable,
         AuthRpc::UserAdd => {
             let request: pb::AuthUserAddRequest = decode(message)?;
-            let (user, mut hash) = (request.name, None);
+            let user = request.name;
+            let mut hash = None;
             if !request.options.is_some_and(|options| options.no_password) {
                 let password = password(request.password, &request.hashed_password)?;
                 hash = Some(call.hash_password(password).await?);
@@ -86,7 +88,8 @@ async fn change(call: Call<'_>, rpc: AuthRpc, message: Bytes) -> Result<AuthOp, 
                 Password::Plain(plain) if plain.is_empty() => Password::Hashed(plain),
                 password => password,
             };
-            let (user, hash) = (request.name, call.hash_password(password).await?);
+            let user = request.name;
+            let hash = call.hash_password(password).await?;
             AuthOp::SetPassword { user, hash }
         }
         AuthRpc::UserDelete => {

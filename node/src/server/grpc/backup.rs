@@ -58,7 +58,8 @@ pub fn state((url, report): (String, Report)) -> pb::State {
         .map(|(first, newest)| (first.at, newest.at))
         .unzip();
     let (timeline, last) = report.end.unzip();
-    let (first, last) = (first.unwrap_or_default(), last.unwrap_or_default());
+    let first = first.unwrap_or_default();
+    let last = last.unwrap_or_default();
     let health = match report.health {
         Health::Unknown => pb::Health::Unspecified,
         Health::Ok => pb::Health::Ok,

@@ -239,7 +239,8 @@ pub fn limit(wire: u64) -> usize {
 }
 
 pub fn standing(standing: &Standing) -> pb::StatusResponse {
-    let (member, stored) = (&standing.member, &standing.stored);
+    let member = &standing.member;
+    let stored = &standing.stored;
     let signed = |value| i64::try_from(value).unwrap_or(i64::MAX);
     let revision = stored.map_or(Revision(0), |stored| stored.revision);
     pb::StatusResponse {

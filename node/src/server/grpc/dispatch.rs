@@ -127,19 +127,22 @@ async fn cluster(
         Rpc::MemberRemove => {
             let request: pb::MemberRemoveRequest = decode(message)?;
             let view = call.member_remove(request.id).await?;
-            let (header, members) = (header(), members(&view));
+            let header = header();
+            let members = members(&view);
             encode(&pb::MemberRemoveResponse { header, members })
         }
         Rpc::MemberUpdate => {
             let request: pb::MemberUpdateRequest = decode(message)?;
             let view = call.member_update(request.id, request.peer_urls).await?;
-            let (header, members) = (header(), members(&view));
+            let header = header();
+            let members = members(&view);
             encode(&pb::MemberUpdateResponse { header, members })
         }
         Rpc::MemberPromote => {
             let request: pb::MemberPromoteRequest = decode(message)?;
             let view = call.member_promote(request.id).await?;
-            let (header, members) = (header(), members(&view));
+            let header = header();
+            let members = members(&view);
             encode(&pb::MemberPromoteResponse { header, members })
         }
         Rpc::MemberList => {
@@ -189,7 +192,8 @@ async fn maintenance(
         Rpc::Hash => {
             let _: pb::HashRequest = decode(message)?;
             let (revision, hashed) = call.hash_kv(None).await?;
-            let (header, hash) = (header(revision), hashed.hash);
+            let header = header(revision);
+            let hash = hashed.hash;
             encode(&pb::HashResponse { header, hash })
         }
         Rpc::HashKv => {
@@ -351,7 +355,8 @@ async fn election(
             let v3lockpb::LockRequest { name, lease } = decode(message)?;
             let turn = call.campaign(&name, LeaseId(lease), Bytes::new());
             let (revision, claim) = turn.await?;
-            let (header, key) = (header(revision), claim.key);
+            let header = header(revision);
+            let key = claim.key;
             encode(&v3lockpb::LockResponse { header, key })
         }
         Rpc::Unlock => {
@@ -386,7 +391,8 @@ async fn election(
             let v3electionpb::LeaderRequest { name } = decode(message)?;
             let (revision, kv) = call.leader(&name).await?;
             let kv = kv.ok_or_else(|| Status::new(Code::Unknown, "election: no leader"))?;
-            let (header, kv) = (header(revision), Some(convert::key_value(kv)));
+            let header = header(revision);
+            let kv = Some(convert::key_value(kv));
             encode(&v3electionpb::LeaderResponse { header, kv })
         }
         _ => not_unary(),

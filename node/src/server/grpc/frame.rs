@@ -259,7 +259,9 @@ pub async fn send(
     unsent: &Arc<Share>,
     mut bytes: Bytes,
 ) -> Result<(), h2::Error> {
-    let (began, whole, mut transfer) = (Instant::now(), bytes.len(), Transfer::new(unsent));
+    let began = Instant::now();
+    let whole = bytes.len();
+    let mut transfer = Transfer::new(unsent);
     while !bytes.is_empty() {
         let due = due(began, whole - bytes.len());
         match timeout_at(due, send_some(stream, &mut transfer, &mut bytes)).await {

@@ -38,7 +38,8 @@ fn read(
     keyspace: &Keyspace,
     request: pb::ExportRequest,
 ) -> Result<pb::ExportResponse, kv::Error> {
-    let (since, revision) = (Revision(request.since), Revision(request.revision));
+    let since = Revision(request.since);
+    let revision = Revision(request.revision);
     let mut response = pb::ExportResponse::default();
     let mut modified = Vec::new();
     let (page, next) = match request.from.and_then(|it| it.position) {
@@ -74,7 +75,8 @@ pub async fn step(call: Call<'_>, request: pb::MoveRequest) -> Result<pb::MoveRe
         None => return Err(call.invalid_change(KeyspaceError::InvalidStep).await),
         Some(Step::Prepare(prepare)) => {
             bytes = prepare.bytes;
-            let (revision, progress) = (Revision(prepare.revision), encoded(prepare.progress));
+            let revision = Revision(prepare.revision);
+            let progress = encoded(prepare.progress);
             match prepare.identity {
                 0 => MoveStep::Prepare { revision, progress },
                 identity => MoveStep::PrepareExact { identity, progress },
@@ -130,7 +132,8 @@ fn import_step(import: pb::move_request::Import) -> MoveStep {
     let is_exact = import.progress.as_ref().is_some_and(|it| it.exact);
     let message = import.page.unwrap_or_default();
     let modified = Vec::from_iter(message.entries.iter().map(|it| Revision(it.mod_revision)));
-    let (page, progress) = (page(message), encoded(import.progress));
+    let page = page(message);
+    let progress = encoded(import.progress);
     match is_exact {
         true => MoveStep::ImportExact {
             page,

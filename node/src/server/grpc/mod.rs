@@ -133,7 +133,8 @@ pub async fn call(
         message.bytes.len()
     };
     let client = connection.client_of(&headers).await;
-    let (mut call, mut lists) = (client.call(terms(&headers, uncounted)), OnceLock::new());
+    let mut call = client.call(terms(&headers, uncounted));
+    let mut lists = OnceLock::new();
     if shape(rpc).is_some() {
         call = call.in_pieces(&lists);
     }

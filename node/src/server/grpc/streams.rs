@@ -54,7 +54,8 @@ impl Streamed {
         metadata: &HeaderMap,
         mut requests: Requests,
     ) -> Result<Answers, Status> {
-        let (this, terms) = (Arc::new(self), super::terms(metadata, 0));
+        let this = Arc::new(self);
+        let terms = super::terms(metadata, 0);
         let whole = |frames: Frames| frames.map_ok(Answer::from).boxed();
         if rpc == Rpc::HealthWatch {
             let frames = Arc::clone(&this).health(only(&mut requests).await?);
@@ -106,8 +107,10 @@ impl Streamed {
     fn watch(self: Arc<Self>, requests: Requests) -> Result<Answers, Status> {
         let watches = Arc::new(self.call().watch()?);
         let answers = stream::try_unfold((self, Arc::clone(&watches)), |(this, watches)| async {
-            let ((responses, lists), context) = (watches.next_in_pieces().await?, &this.context);
-            let (member, bytes_max) = (context.service.member(), context.receive_bytes_max());
+            let (responses, lists) = watches.next_in_pieces().await?;
+            let context = &this.context;
+            let member = context.service.member();
+            let bytes_max = context.receive_bytes_max();
             let answers = watch_wire::answers(&this.client, &responses, lists, &member, bytes_max);
             Ok::<_, Status>(Some((answers, (this, watches))))
         });
@@ -150,7 +153,8 @@ impl Streamed {
             .call(Terms::default())
             .keep_alive(LeaseId(id))
             .await?;
-        let (header, ttl) = (self.header(revision), ttl.unwrap_or(0).cast_signed());
+        let header = self.header(revision);
+        let ttl = ttl.unwrap_or(0).cast_signed();
         encode(&pb::LeaseKeepAliveResponse { header, id, ttl })
     }
 

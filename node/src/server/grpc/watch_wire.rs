@@ -55,7 +55,8 @@ fn encode(
     let event_bytes: usize = events.map(|event| encoded(event).len()).sum();
     let mut frames = Vec::with_capacity(responses.len() * HEAD_BYTES + event_bytes);
     for response in responses {
-        let (mut head, mut rest) = (head(response, member), response.events());
+        let mut head = head(response, member);
+        let mut rest = response.events();
         let limit = may_split(response).then_some(fragment_bytes);
         loop {
             let count = fitting(&head, rest, limit);

@@ -16,7 +16,8 @@ use serde_json::{Value, json};
 /// Serves `/children?prefix=…`, which lists one level of the key tree.
 pub async fn children(call: Call<'_>, head: &request::Parts) -> Result<Response<Bytes>, Problem> {
     get(head, || Ok(()))?;
-    let (mut browse, mut delimiter) = (Browse::default(), Bytes::new());
+    let mut browse = Browse::default();
+    let mut delimiter = Bytes::new();
     for (name, value) in query(head)? {
         match name.as_str() {
             "prefix" => browse.prefix = value.into(),

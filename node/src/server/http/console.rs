@@ -79,7 +79,8 @@ pub async fn answer(
     head: &request::Parts,
     body: Pieces,
 ) -> Result<Response<Payload>, Problem> {
-    let (context, path) = (&connection.context, head.uri.path());
+    let context = &connection.context;
+    let path = head.uri.path();
     if context.settings.console() == Console::Off || !context.config.gateway {
         return Err(Problem::missing(
             "the console is disabled",

@@ -78,7 +78,8 @@ async fn unary(
     head: &request::Parts,
     mut body: Pieces,
 ) -> Result<Payload, Status> {
-    let (described, bytes_max) = (describe(method), json_bytes_max(connection));
+    let described = describe(method);
+    let bytes_max = json_bytes_max(connection);
     let check = |_: &[u8], so_far| check_size(so_far, bytes_max).map(|()| bytes_max);
     let (json, held) = receive(connection, &head.headers, &mut body, check).await?;
     let message = Message {
@@ -96,7 +97,8 @@ async fn unary(
         None,
     )
     .await?;
-    let (output, bytes) = (described.output(), answer.frames.len());
+    let output = described.output();
+    let bytes = answer.frames.len();
     method.counters.sent.inc();
     metrics.client_sent_bytes.inc_by(bytes as u64);
     if answer.is_outline() {
@@ -143,7 +145,8 @@ async fn streamed(
     if let Pieces::Right(body) = &body {
         connection.open_window(&body.stream);
     }
-    let (metadata, pieces) = (metadata(&head.headers), body.into_data_stream());
+    let metadata = metadata(&head.headers);
+    let pieces = body.into_data_stream();
     let answers = lines(connection, method, metadata, pieces);
     // As in etcd, the HTTP status is not sent until the first response is ready.
     let mut answers = answers.await?.fuse();
@@ -186,8 +189,11 @@ async fn open<E: Display + Send + 'static>(
     metadata: HeaderMap,
     pieces: impl Stream<Item = Result<Bytes, E>> + Unpin + Send + 'static,
 ) -> Result<pieces::Pieces, Status> {
-    let (described, bytes_max) = (describe(method), json_bytes_max(connection));
-    let (input, output, mut scan) = (described.input(), described.output(), ObjectScan::default());
+    let described = describe(method);
+    let bytes_max = json_bytes_max(connection);
+    let input = described.input();
+    let output = described.output();
+    let mut scan = ObjectScan::default();
     let objects = split(pieces, &connection.client.received, move |so_far| {
         let len = scan.first_len(so_far);
         check_size(len.unwrap_or(so_far.len()), bytes_max).map(|()| len)
@@ -207,7 +213,9 @@ async fn open<E: Display + Send + 'static>(
     let client = Arc::new(connection.client.clone());
     let lines = answers.and_then(move |answer| {
         const AROUND: [&str; 2] = ["{\"result\":", "}\n"];
-        let (client, output, bytes) = (Arc::clone(&client), output.clone(), answer.frames.len());
+        let client = Arc::clone(&client);
+        let output = output.clone();
+        let bytes = answer.frames.len();
         async move {
             if answer.is_outline() {
                 return in_pieces(&client, &output, answer, AROUND);
@@ -312,7 +320,8 @@ mod tests {
 
     #[test]
     fn json_object_end_is_found_however_the_input_is_split() {
-        let (json, mut scan) = (br#" {"a":{"b":"}\"}\\"}}{}"#, ObjectScan::default());
+        let json = br#" {"a":{"b":"}\"}\\"}}{}"#;
+        let mut scan = ObjectScan::default();
         let found = (0..=json.len()).find_map(|len| scan.first_len(&json[..len]));
         assert_eq!(found, Some(json.len() - 2));
         assert_eq!(scan.first_len(b"{}"), Some(2));

@@ -100,7 +100,8 @@ pub fn status(context: &Context) -> Response<Bytes> {
 }
 
 pub fn status_of(context: &Context, standing: &Standing) -> Response<Bytes> {
-    let (member, stored) = (&standing.member, &standing.stored);
+    let member = &standing.member;
+    let stored = &standing.stored;
     let body = StatusJson {
         name: &context.config.name,
         version: env!("CARGO_PKG_VERSION"),

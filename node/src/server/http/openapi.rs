@@ -63,7 +63,8 @@ fn type_of(name: &str) -> Value {
 }
 
 pub fn document(methods: &Methods, has_gateway: bool) -> Value {
-    let (mut paths, mut schemas) = (json!({}), Map::new());
+    let mut paths = json!({});
+    let mut schemas = Map::new();
     for [name, fields] in OBJECTS {
         let fields = fields.split(' ').map(|it| (it.to_owned(), type_of(it)));
         schemas.insert((*name).to_owned(), object(fields));

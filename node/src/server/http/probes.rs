@@ -17,7 +17,8 @@ pub async fn probe(
     head: &request::Parts,
     probe: Probe,
 ) -> Result<Response<Bytes>, Problem> {
-    let (kind, checks) = (probe.name(), probe.checks());
+    let kind = probe.name();
+    let checks = probe.checks();
     get(head, || Ok(()))?;
     let rest = head.uri.path()[1 + kind.len()..].trim_start_matches('/');
     let options = Options::parse(head)?;
@@ -34,7 +35,8 @@ pub async fn probe(
             )
         })?]
     };
-    let (mut lines, mut failed) = (String::new(), false);
+    let mut lines = String::new();
+    let mut failed = false;
     for check in chosen {
         let outcome = context.service.check(probe, check).await;
         // A corrupt sole voter stays in service, because no other member can take over its

@@ -336,7 +336,8 @@ mod tests {
 
     #[test]
     fn idle_stream_is_polled_only_after_its_waker_fires() {
-        let (polls, waker) = (Cell::new(0), RefCell::new(None));
+        let polls = Cell::new(0);
+        let waker = RefCell::new(None);
         let mut quiet = when_woken(stream::poll_fn(|task| {
             polls.set(polls.get() + 1);
             waker.replace(Some(task.waker().clone()));

@@ -78,7 +78,8 @@ pub async fn answer(
     };
     let mut response = answer.unwrap_or_else(|problem| problem.answering(head).map(Payload::Whole));
     hosts.share(head, response.headers_mut());
-    let (requests, status) = (&context.metrics.server.http_requests, response.status());
+    let requests = &context.metrics.server.http_requests;
+    let status = response.status();
     requests.with_label_values(&[route, status.as_str()]).inc();
     response
 }
@@ -270,7 +271,8 @@ async fn get_key(
     let revision = request.revision.0;
     let found = call.range(request, |result, _| {
         let pair = result.kvs.into_iter().next()?;
-        let (tag, revision) = (pair.mod_revision, result.revision.0);
+        let tag = pair.mod_revision;
+        let revision = result.revision.0;
         let pair = KeyValueJson::from(pair);
         Some((tag, Found { pair, revision }))
     });
@@ -312,7 +314,8 @@ async fn put_key(
         BodyError::Unreceived(unreceived) => Status::from(unreceived).into(),
     })?;
     let value = put_value(&body)?;
-    let (mut ttl, condition) = (None, condition(head, &key)?);
+    let mut ttl = None;
+    let condition = condition(head, &key)?;
     for (name, value) in query(head)? {
         match name.as_str() {
             "ttl" => {
@@ -470,14 +473,19 @@ async fn delete_key(
 
 /// Serves `/key?prefix=…&limit=…&after=…`, which lists keys.
 async fn list(client: &Client, head: &request::Parts) -> Result<Response<Payload>, Problem> {
-    let (call, mut lists) = (client.call(Terms::default()), OnceLock::new());
+    let call = client.call(Terms::default());
+    let mut lists = OnceLock::new();
     if head.method != Method::GET {
         let mut problem = wrong_method(head, "GET");
         problem.remedy = format!("The path has no key. {KEY_REMEDY}");
         return Err(problem);
     }
-    let (mut prefix, mut after, mut limit) = (None, None, LIST_DEFAULT);
-    let (mut serializable, mut keys_only, mut revision) = (false, false, Revision(0));
+    let mut prefix = None;
+    let mut after = None;
+    let mut limit = LIST_DEFAULT;
+    let mut serializable = false;
+    let mut keys_only = false;
+    let mut revision = Revision(0);
     for (name, value) in query(head)? {
         match name.as_str() {
             "prefix" => prefix = Some(value),

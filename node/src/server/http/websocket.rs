@@ -74,7 +74,8 @@ where
         .max_message_size(Some(FRAME_BYTES_MAX))
         .max_frame_size(Some(FRAME_BYTES_MAX));
     let socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(limits)).await;
-    let ((mut sink, frames), left) = (socket.split(), CancellationToken::new());
+    let (mut sink, frames) = socket.split();
+    let left = CancellationToken::new();
     // A WebSocket cannot be half-closed, so the end of the requests also ends the responses.
     let ending = stream::iter([left.clone()]).filter_map(|left| {
         left.cancel();
@@ -86,7 +87,8 @@ where
     let mut kind = Data::Text;
     // A long line comes in several parts, and only the last one ends with a line break.
     while let Some(part) = lines.next().await {
-        let (mut rest, ends) = (part.slice_ref(part.trim_ascii()), part.ends_with(b"\n"));
+        let mut rest = part.slice_ref(part.trim_ascii());
+        let ends = part.ends_with(b"\n");
         while !rest.is_empty() {
             let piece = rest.split_to(rest.len().min(FRAME_BYTES_MAX));
             let is_final = ends && rest.is_empty();

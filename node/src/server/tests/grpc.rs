@@ -293,10 +293,8 @@ async fn a_learner_serves_status_and_serializable_reads_only() {
         .solo
         .change(|status| (status.role, status.is_standby) = (Role::Learner, true));
     let channel = channel(served.address()).await;
-    let (mut kv, mut maintenance) = (
-        client::kv(channel.clone()),
-        client::maintenance(channel.clone()),
-    );
+    let mut kv = client::kv(channel.clone());
+    let mut maintenance = client::maintenance(channel.clone());
     let refused = [
         kv.range(range(b"k")).await.err(),
         kv.put(put(b"k", "v")).await.err(),

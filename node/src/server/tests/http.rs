@@ -730,7 +730,8 @@ async fn requests_over_the_gateway_and_plain_http_count_as_grpc_calls() {
 
 #[tokio::test]
 async fn index_and_size_metrics_are_omitted_until_the_state_is_open() {
-    let (empty, joined) = (Served::unjoined(), Served::joined());
+    let empty = Served::unjoined();
+    let joined = Served::joined();
     for name in [
         "etcd_server_proposals_committed_total",
         "etcd_mvcc_db_total_size_in_bytes",

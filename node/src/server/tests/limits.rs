@@ -112,10 +112,8 @@ async fn unread_responses_stay_within_the_memory_budget() {
         kv.put(put(key, vec![b'x'; 60_000])).await.unwrap();
     }
     let mut slow = connect(&served, 0).await;
-    let (list, one) = (
-        b"\0\0\0\0\x08\x0a\x02a0\x12\x02a9",
-        b"\0\0\0\0\x04\x0a\x02a0",
-    );
+    let list = b"\0\0\0\0\x08\x0a\x02a0\x12\x02a9";
+    let one = b"\0\0\0\0\x04\x0a\x02a0";
     let mut open = Vec::new();
     for _ in 0..100 {
         for request in [&list[..], one] {
@@ -175,7 +173,8 @@ async fn idle_connections_are_evicted_and_waiting_ones_are_kept() {
 fn one_connection_cannot_occupy_all_blocking_threads() {
     let solo = Solo::joined();
     let service = service(&solo, None, |_| {});
-    let (busy, other) = (service.client(Caller::NODE), service.client(Caller::NODE));
+    let busy = service.client(Caller::NODE);
+    let other = service.client(Caller::NODE);
     let (release, released) = std::sync::mpsc::sync_channel::<()>(0);
     let released = Arc::new(parking_lot::Mutex::new(released));
     runtime().unwrap().block_on(async {

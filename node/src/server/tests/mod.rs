@@ -41,7 +41,8 @@ fn service(
     );
     config.limits.threads = 2;
     change(&mut config);
-    let (handle, clock) = (solo.handle.clone(), Arc::new(SystemClock::new()));
+    let handle = solo.handle.clone();
+    let clock = Arc::new(SystemClock::new());
     let metrics = Arc::new(Metrics::default());
     let settings = Settings::open(HotSettings::default(), file, &metrics.server).unwrap();
     Service::new(

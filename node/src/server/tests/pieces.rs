@@ -59,7 +59,8 @@ async fn exchange(
     if !body.is_empty() {
         send.send_data(body, true).unwrap();
     }
-    let (mut body, mut all) = (response.await.unwrap().into_body(), Vec::new());
+    let mut body = response.await.unwrap().into_body();
+    let mut all = Vec::new();
     while !is_enough(&all)
         && let Some(chunk) = body.data().await
     {
@@ -125,7 +126,8 @@ fn watch(fragment: bool) -> Bytes {
 
 /// Lists, deletes and watches the keys through every protocol.
 async fn responses(served: &Served) -> Vec<(&'static str, Vec<u8>)> {
-    let (key, range_end) = (Bytes::from("k"), Bytes::from("l"));
+    let key = Bytes::from("k");
+    let range_end = Bytes::from("l");
     let range = |limit, sort_order| pb::RangeRequest {
         key: key.clone(),
         range_end: range_end.clone(),

@@ -72,7 +72,8 @@ async fn write_burst_is_queued_and_stays_within_the_memory_limit() {
     let served = Served::with_service(solo, service, |_| {});
     let kv = client::kv(channel(served.address()).await);
     let puts = (0..200).map(|number| {
-        let (mut kv, key) = (kv.clone(), format!("k{number}").into());
+        let mut kv = kv.clone();
+        let key = format!("k{number}").into();
         async move {
             kv.put(pb::PutRequest {
                 key,

@@ -50,7 +50,8 @@ impl Drop for Secure {
 
 impl Secure {
     fn start() -> Self {
-        let (ca, dir) = (TestCa::new("ca"), TempDir::new().unwrap());
+        let ca = TestCa::new("ca");
+        let dir = TempDir::new().unwrap();
         let trusted = put(dir.path(), "ca.crt", &ca.pem);
         let port = |stem: &str| {
             let (certificate, key) = put_leaf(dir.path(), stem, &ca.leaf(stem, LOCAL));
@@ -73,9 +74,11 @@ impl Secure {
             listen_metrics: vec![(std::net::Ipv4Addr::LOCALHOST, 0).into()],
             ..Config::of(&NodeConfig::managed("solo", "unused"), super::DESCRIPTORS)
         };
-        let (solo, shutdown) = (Solo::joined(), CancellationToken::new());
+        let solo = Solo::joined();
+        let shutdown = CancellationToken::new();
         let handle = solo.handle.clone();
-        let (base, file) = (HotSettings::default(), put(dir.path(), "settings", ""));
+        let base = HotSettings::default();
+        let file = put(dir.path(), "settings", "");
         let values = crate::settings::Settings::open(base, Some(file), &metrics.server).unwrap();
         let values = Arc::new(values);
         let service = Service::new(

@@ -131,7 +131,8 @@ mod tests {
     fn longest_stalled_transfer_is_evicted_first_even_if_it_trickles_data() {
         let budget = Budget::for_test(1000);
         let share = Share::for_test(&budget);
-        let (_held, task) = (share.hold(1), Context::from_waker(Waker::noop()));
+        let _held = share.hold(1);
+        let task = Context::from_waker(Waker::noop());
         let [mut fast, mut trickling] = [PACE_BYTES_PER_S, 1].map(|bytes| {
             let mut transfer = Transfer::new(&share);
             transfer.delay_ns = 1_000_000_000;

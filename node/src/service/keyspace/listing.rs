@@ -38,7 +38,8 @@ impl Call<'_> {
     pub async fn keyspaces(self, name: Option<&str>) -> Result<Listing, Status> {
         let _room = self.enter(Request::KeyspaceListing).await?;
         let reader = self.client.fresh_reader(Request::KeyspaceListing).await?;
-        let (name, service) = (name.map(str::to_owned), Arc::clone(&self.client.service));
+        let name = name.map(str::to_owned);
+        let service = Arc::clone(&self.client.service);
         let measure = move || loop {
             let listing = service.list(&reader, name.as_deref());
             // A move needs a frozen keyspace's exact usage, so measure again if it was unfrozen.
@@ -58,7 +59,8 @@ impl Call<'_> {
 
 impl Service {
     fn list(&self, reader: &Reader, name: Option<&str>) -> Listing {
-        let (table, members) = (reader.keyspaces(), reader.members());
+        let table = reader.keyspaces();
+        let members = reader.members();
         let measured = |keyspace| self.measure(reader, keyspace);
         let keyspaces: Vec<Listed> = match name {
             None => table.all().map(measured).collect(),
@@ -84,7 +86,8 @@ impl Service {
     }
 
     fn measure(&self, reader: &Reader, keyspace: &Arc<Keyspace>) -> Listed {
-        let (usage, share) = (reader.usage(keyspace), self.share(reader, keyspace));
+        let usage = reader.usage(keyspace);
+        let share = self.share(reader, keyspace);
         let quota_bytes = keyspace.settings.limits.quota_bytes;
         let full_reason = if let Some(shortage) = self.shortage_for(SMALL_WRITE_BYTES) {
             Some(

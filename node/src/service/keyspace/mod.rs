@@ -72,7 +72,9 @@ impl Call<'_> {
             other => return Err(mismatch(&other)),
         };
         if let Some(done) = described(&op) {
-            let (name, by, settings) = (&*keyspace.name, &self.client.caller, &keyspace.settings);
+            let name = &*keyspace.name;
+            let by = &self.client.caller;
+            let settings = &keyspace.settings;
             tracing::info!(keyspace = name, %by, ?settings, "{done}");
         }
         Ok(keyspace)

@@ -228,7 +228,8 @@ impl Scope {
             return;
         };
         let remaining_ns = || {
-            let (per_second, now_ns) = (watch_rate(service, keyspace), tenant.clock.monotonic_ns());
+            let per_second = watch_rate(service, keyspace);
+            let now_ns = tenant.clock.monotonic_ns();
             tenant.watched.lock().wait_ns(per_second, now_ns)
         };
         while let wait_ns @ 1.. = remaining_ns()
@@ -243,7 +244,8 @@ impl Scope {
     /// Counts bytes that were sent to a watcher, or that were read from the history for one.
     pub(in crate::service) fn charge_watchers(&self, service: &Service, bytes: usize) {
         if let Some((keyspace, tenant)) = &self.0 {
-            let (per_second, now_ns) = (watch_rate(service, keyspace), tenant.clock.monotonic_ns());
+            let per_second = watch_rate(service, keyspace);
+            let now_ns = tenant.clock.monotonic_ns();
             tenant.watched_total.inc_by(bytes as u64);
             tenant
                 .watched
@@ -340,7 +342,8 @@ impl Service {
         tenant: &Arc<Tenant>,
         cost: Cost<'_>,
     ) -> Result<Option<Pending>, Status> {
-        let (reader, bytes) = (self.reader()?, cost.quota_bytes);
+        let reader = self.reader()?;
+        let bytes = cost.quota_bytes;
         let added_bytes = bytes + tenant.pending_bytes.fetch_add(bytes, Ordering::Relaxed);
         let pending = Pending(Arc::clone(tenant), bytes);
         let table = reader.keyspaces();
@@ -373,7 +376,8 @@ impl Service {
         {
             self.forget_removed(&mut tenants, &table);
         }
-        let (metrics, label) = (&self.metrics.server, [&*keyspace.name]);
+        let metrics = &self.metrics.server;
+        let label = [&*keyspace.name];
         let tenant = Arc::new(Tenant {
             id: keyspace.id,
             clock: Arc::clone(&self.clock),
@@ -416,7 +420,8 @@ impl Service {
 
     /// Returns each recently limited keyspace, with the limit that it hit: `quota` or `rate`.
     pub(in crate::service) fn limited_keyspaces(&self) -> Vec<(String, &'static str)> {
-        let (now_ns, tenants) = (self.clock.monotonic_ns(), self.tenants.lock());
+        let now_ns = self.clock.monotonic_ns();
+        let tenants = self.tenants.lock();
         Vec::from_iter(tenants.iter().filter_map(|(name, tenant)| {
             let (limit, at_ns) = (*tenant.limited.lock())?;
             (now_ns < at_ns + RECENT_NS).then(|| (name.to_string(), limit))
@@ -425,7 +430,8 @@ impl Service {
 
     /// Sets the gauges of every keyspace, and ends the series of removed ones.
     pub(in crate::service) fn update_keyspace_metrics(&self, reader: &Reader) {
-        let (metrics, table) = (&self.metrics.server, reader.keyspaces());
+        let metrics = &self.metrics.server;
+        let table = reader.keyspaces();
         self.forget_removed(&mut self.tenants.lock(), &table);
         let watchers = self.hub.lock().watchers_by_keyspace();
         let gauges = [

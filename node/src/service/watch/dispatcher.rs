@@ -44,7 +44,8 @@ pub struct Dispatcher {
 
 impl Dispatcher {
     pub fn new(service: &Arc<Service>, reader: Arc<Reader>) -> Self {
-        let (cursor, now_ms) = (reader.cursor_at_end(), service.now_ms());
+        let cursor = reader.cursor_at_end();
+        let now_ms = service.now_ms();
         Self {
             service: Arc::clone(service),
             member_id: service.member().member_id,
@@ -80,7 +81,8 @@ impl Dispatcher {
     /// Switches to the member's current state if it was replaced. Fails if the member stopped
     /// serving.
     fn follow_state(&mut self) -> Result<(), Status> {
-        let (reader, member) = (self.service.handle.reader(), self.service.member());
+        let reader = self.service.handle.reader();
+        let member = self.service.member();
         self.service.check_joined(&member)?;
         if member.member_id != self.member_id {
             return Err(errors::STOPPED);
@@ -101,7 +103,8 @@ impl Dispatcher {
     /// fall behind, and each gets the error from its own replay.
     fn skip_to_end(&mut self, reader: Arc<Reader>) {
         self.held.deliver(&self.service);
-        let (cursor, mut hub) = (reader.cursor_at_end(), self.service.hub.lock());
+        let cursor = reader.cursor_at_end();
+        let mut hub = self.service.hub.lock();
         hub.fall_behind_in(&ALL_KEYS, Revision(self.delivered.0 + 1));
         self.delivered = cursor.revision();
         hub.position = Some(self.delivered);
@@ -131,7 +134,8 @@ impl Dispatcher {
 
     /// Reports progress and wakes the streams. Returns whether this thread is still needed.
     fn finish_batch(&mut self, serves: &Result<(), Status>) -> bool {
-        let (service, now_ms) = (&self.service, self.service.now_ms());
+        let service = &self.service;
+        let now_ms = self.service.now_ms();
         let is_tick = now_ms >= self.ticked_ms + TICK_MS;
         service.with_hub(|hub| {
             if let Err(error) = serves {
@@ -241,7 +245,8 @@ fn dispatch_next(
         return Ok(false);
     }
     let bytes_max = REVISION_BYTES_MAX.min(service.config.whole_bytes_max);
-    let (revision, mut collected) = (cursor.revision(), Collected::read(cursor, bytes_max)?);
+    let revision = cursor.revision();
+    let mut collected = Collected::read(cursor, bytes_max)?;
     let matches = loop {
         if collected.omitted.is_some() {
             // Deliver the held events of earlier revisions before the watchers start to replay.

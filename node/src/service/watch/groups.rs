@@ -114,7 +114,8 @@ impl Groups {
 
     /// Matches the events of one revision. Returns `None` if there are too many matches.
     pub fn matches(&self, events: &[Event]) -> Option<Vec<Match>> {
-        let (mut matches, mut count) = (BTreeMap::new(), 0);
+        let mut matches = BTreeMap::new();
+        let mut count = 0;
         for (at, event) in events.iter().enumerate() {
             for number in self.interests.candidates(&event.kv.key) {
                 let Group { watch, live, .. } = &self.groups[&number];
@@ -155,7 +156,8 @@ mod tests {
 
     #[test]
     fn identical_watchers_share_one_group_until_the_last_is_removed() {
-        let (mut groups, watch) = (Groups::default(), Watch::new(Interval::prefix("s/".into())));
+        let mut groups = Groups::default();
+        let watch = Watch::new(Interval::prefix("s/".into()));
         let mut number = 0;
         for watcher in 0..5000 {
             number = groups.join(&watch);

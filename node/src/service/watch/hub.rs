@@ -188,7 +188,8 @@ impl Hub {
     ) -> Result<(), &'static str> {
         watch.interval = own_interval(&watch.interval).ok_or("mvcc: watcher range is empty")?;
         self.last_number += 1;
-        let (number, position) = (self.last_number, self.position);
+        let number = self.last_number;
+        let position = self.position;
         let stream = self.stream(on);
         if watch.id == 0 {
             while stream.ids.contains_key(&stream.next_id) {
@@ -274,7 +275,8 @@ impl Hub {
         };
         let revision = revisions.next_back().unwrap_or(first);
         watcher.is_quiet = false;
-        let (stream, Watch { id, fragment, .. }) = (watcher.stream, &watcher.watch);
+        let stream = watcher.stream;
+        let Watch { id, fragment, .. } = &watcher.watch;
         let news = WatchPayload::Events {
             events,
             fragment: *fragment,

@@ -96,8 +96,11 @@ impl Outbox {
             return Taken::Responses(Vec::new());
         }
         let usual = self.items.len().clamp(16, USUAL_ITEMS_MAX);
-        let (mut responses, mut total) = (Vec::with_capacity(usual.min(self.items.len())), 0);
-        let (mut notice_bytes, mut event_bytes, mut needed) = (0, 0, None);
+        let mut responses = Vec::with_capacity(usual.min(self.items.len()));
+        let mut total = 0;
+        let mut notice_bytes = 0;
+        let mut event_bytes = 0;
+        let mut needed = None;
         while total < BATCH_BYTES
             && let Some(front) = self.items.front()
         {

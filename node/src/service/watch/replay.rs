@@ -34,7 +34,9 @@ pub fn read(
     skipped_bytes: &mut usize,
 ) -> Result<Replayed, kv::Error> {
     let mut cursor = reader.cursor(from)?;
-    let (mut events, mut bytes, mut revisions) = (Vec::new(), 0, 0);
+    let mut events = Vec::new();
+    let mut bytes = 0;
+    let mut revisions = 0;
     for _ in 0..SCANNED_REVISIONS_MAX {
         if let Interval::Key(key) = &watch.interval {
             cursor.skip_to(key, to);
@@ -76,7 +78,9 @@ fn wanted(
     bytes_max: usize,
     skipped_bytes: &mut usize,
 ) -> Result<(Vec<Event>, usize, usize), kv::Error> {
-    let (mut events, mut count, mut bytes) = (Vec::new(), 0, 0);
+    let mut events = Vec::new();
+    let mut count = 0;
+    let mut bytes = 0;
     let mut add = |event: Event| {
         if watch.wants(&event) {
             count += 1;

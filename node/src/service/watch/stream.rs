@@ -57,7 +57,8 @@ impl Call<'_> {
     /// Opens a stream without watchers.
     pub fn watch(self) -> Result<WatchStream, Status> {
         self.enter_stream()?;
-        let (client, service) = (self.client.clone(), &self.client.service);
+        let client = self.client.clone();
+        let service = &self.client.service;
         let mut hub = service.hub.lock();
         if hub.position.is_none() {
             // Do not return "no leader" here, because Go clients would give up permanently.
@@ -80,7 +81,8 @@ impl Call<'_> {
 impl Service {
     pub(in crate::service) fn with_hub<T>(&self, change: impl FnOnce(&mut Hub) -> T) -> T {
         let mut hub = self.hub.lock();
-        let (result, wakers) = (change(&mut hub), hub.take_wakers());
+        let result = change(&mut hub);
+        let wakers = hub.take_wakers();
         drop(hub);
         wakers.into_iter().for_each(Waker::wake);
         result
@@ -108,7 +110,8 @@ impl WatchStream {
             // Fail the whole stream: clients retry a failed stream, but not a rejected watcher.
             return permitted;
         }
-        let (service, stream) = (&self.client.service, self.number);
+        let service = &self.client.service;
+        let stream = self.number;
         if watch.start.0 == 0 && permitted.is_ok() {
             service.caught_up().await?;
         }
@@ -201,7 +204,8 @@ impl WatchStream {
     }
 
     async fn next_with(&self, takes_pieces: bool) -> Result<(Vec<WatchResponse>, Lists), Status> {
-        let (service, unsent) = (&self.client.service, &self.client.unsent);
+        let service = &self.client.service;
+        let unsent = &self.client.unsent;
         let mut granted_bytes = 0;
         loop {
             if let Some(scope) = self.scope.get() {
@@ -266,7 +270,9 @@ impl WatchStream {
         to: Revision,
         takes_pieces: bool,
     ) -> Result<(Option<WatchResponse>, Lists), Status> {
-        let (service, id, fragment) = (&self.client.service, watch.id, watch.fragment);
+        let service = &self.client.service;
+        let id = watch.id;
+        let fragment = watch.fragment;
         let mut lists = Lists::default();
         let read = self.read_history(&watch, (replay.from, to), takes_pieces);
         let Some((read, reserved)) = read.await? else {
@@ -286,7 +292,8 @@ impl WatchStream {
                     .lists
                     .push(List::new(source, scope, service.config.whole_bytes_max));
                 lists.held = Some(reserved);
-                let (kv, prev_kv) = (PLACEHOLDER, None);
+                let kv = PLACEHOLDER;
+                let prev_kv = None;
                 (
                     vec![SharedEvent::new(Event { kv, prev_kv })],
                     large.revision,
@@ -294,14 +301,16 @@ impl WatchStream {
             }
             Err(kv::Error::Compacted { compacted }) => {
                 service.hub.lock().remove(replay.watcher);
-                let (revision, news) = (Revision(0), WatchPayload::Compacted(compacted));
+                let revision = Revision(0);
+                let news = WatchPayload::Compacted(compacted);
                 return Ok((Some(WatchResponse { id, revision, news }), lists));
             }
             Err(error) => return Err(error.into()),
         };
         let has_events = !events.is_empty();
         let is_wanted = (service.hub.lock()).replayed(self.number, replay, through, has_events);
-        let (revision, events) = (to, events.into());
+        let revision = to;
+        let events = events.into();
         let news = WatchPayload::Events { events, fragment };
         let response = WatchResponse { id, revision, news };
         Ok(((is_wanted && has_events).then_some(response), lists))
@@ -314,7 +323,8 @@ impl WatchStream {
         mut revisions: (Revision, Revision),
         takes_pieces: bool,
     ) -> Result<Option<(Result<Replayed, kv::Error>, Held)>, Status> {
-        let (service, unsent) = (&self.client.service, &self.client.unsent);
+        let service = &self.client.service;
+        let unsent = &self.client.unsent;
         let whole_bytes_max = service.config.whole_bytes_max;
         let usual = whole_bytes_max.min(match watch.fragment {
             true => FRAGMENTED_BYTES_MAX,
@@ -333,7 +343,8 @@ impl WatchStream {
             };
             let reader = self.confine(reader)?;
             let read = move || {
-                let ((from, to), mut skipped_bytes) = (revisions, 0);
+                let (from, to) = revisions;
+                let mut skipped_bytes = 0;
                 let read = replay::read(&reader, &watch, from, to, bytes_max, &mut skipped_bytes);
                 Ok(((read, reserved), skipped_bytes))
             };

@@ -45,7 +45,8 @@ pub(super) fn choose_among(shared: &Shared, sealed: &[Listed], compacted: u64) -
         .collect();
     // A rewrite may seal the active segment early. That small segment must not cause another one.
     let small_min = 2 + usize::from(shared.options.repairs);
-    let (mut floor, mut blocker) = (u64::MAX, None);
+    let mut floor = u64::MAX;
+    let mut blocker = None;
     for (at, (listed, weight)) in sealed.iter().zip(&weighed).enumerate() {
         // Tombstones can be dropped once no earlier segment has the records that they hide.
         let is_free = floor.min(compacted) >= listed.compacted_at;

@@ -287,7 +287,8 @@ impl Compactor {
     /// Replaces the rewritten segments with the new segment of `len` bytes. Any error is fatal.
     fn replace(&self, mut run: Run, len: u64, index: &mut KeyIndex<'_>) -> Result<(), Error> {
         let shared = &*self.shared;
-        let (id, nonce) = (run.output.id, run.output.nonce);
+        let id = run.output.id;
+        let nonce = run.output.nonce;
         let ids: Vec<u32> = run.inputs.iter().map(|listed| listed.id).collect();
         let keep = {
             let mut manifest = shared.manifest.lock();

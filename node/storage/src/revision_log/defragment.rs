@@ -47,7 +47,8 @@ impl Defragmentation {
     /// Returns the remaining work, given the revision up to which the key index is pruned. May
     /// block on disk I/O.
     pub fn pending(&self, pruned: u64, can_mark: bool) -> Option<Pending> {
-        let (shared, _pin) = (&self.shared, LogReader::new(Arc::clone(&self.shared)).pin());
+        let shared = &self.shared;
+        let _pin = LogReader::new(Arc::clone(&self.shared)).pin();
         let manifest = shared.manifest.lock().clone();
         let active = Arc::clone(&shared.view.read().segments[&manifest.active().id]);
         if can_mark && shared.seals_early(&active, active.len.load(Ordering::Relaxed)) {

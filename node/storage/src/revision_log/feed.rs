@@ -166,7 +166,8 @@ fn scan(
         let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
         let mut scanner = opened.scan(from, synced);
         while let Some(found) = scanner.frame()? {
-            let (header, body) = (found.header, found.body());
+            let header = found.header;
+            let body = found.body();
             let fed = match header.kind {
                 Kind::Index | Kind::Chunks => break,
                 Kind::Mark => frame::decode_mark(body).map(|mark| {

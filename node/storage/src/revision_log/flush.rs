@@ -169,7 +169,8 @@ impl Flush {
             progress.synced_compaction = mark.compacted;
             progress.synced_revision = mark.revision;
         }
-        let (nonce, end) = (self.nonce, mark.end);
+        let nonce = self.nonce;
+        let end = mark.end;
         self.watermark.write(Durable { nonce, end })
     }
 

@@ -152,7 +152,8 @@ impl Manifest {
                 known: FORMAT,
             });
         }
-        let (segments, meta) = (u32_at(body, 28) as usize, u32_at(body, 32) as usize);
+        let segments = u32_at(body, 28) as usize;
+        let meta = u32_at(body, 32) as usize;
         if body.len() != FIXED_BYTES + meta + segments * LISTED_BYTES {
             return Err(corrupt("invalid manifest length"));
         }
@@ -210,7 +211,8 @@ pub(super) fn replace_file(
     name: &str,
     bytes: &[u8],
 ) -> Result<(), Error> {
-    let (path, new) = (format!("{dir}/{name}"), format!("{dir}/{name}.new"));
+    let path = format!("{dir}/{name}");
+    let new = format!("{dir}/{name}.new");
     let file = disk
         .open(&new, OpenMode::OpenOrCreate)
         .map_err(Error::write("create", &new))?;

@@ -282,7 +282,9 @@ impl RevisionLog {
         frame::encode_mark(&mut self.frame, self.active.nonce, self.end, &on_disk);
         self.push();
         self.mark = mark;
-        let (segment, end, compacted) = (self.active.id, self.end, self.compacted);
+        let segment = self.active.id;
+        let end = self.end;
+        let compacted = self.compacted;
         let is_full = end >= self.shared.options.segment_bytes || self.awaits_seal();
         let next = (is_full || self.shared.seals_early(&self.active, end)).then(|| self.roll(mark));
         if next.is_some() {

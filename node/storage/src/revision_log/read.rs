@@ -107,7 +107,8 @@ impl Pin {
     pub fn read_many(&self, locations: &[Location]) -> Result<Vec<Stored>, Error> {
         let mut sorted = Vec::from_iter(locations.iter().copied().zip(0..));
         sorted.sort_unstable();
-        let (mut records, mut rest) = (vec![None; locations.len()], sorted.as_slice());
+        let mut records = vec![None; locations.len()];
+        let mut rest = sorted.as_slice();
         while let Some(run) = rest
             .split_off(..run_len(rest))
             .filter(|run| !run.is_empty())
@@ -127,7 +128,8 @@ impl Pin {
     }
 
     fn read_run(&self, run: &[Wanted], records: &mut [Option<Stored>]) -> Result<(), Error> {
-        let (first, last) = (run[0].0, run[run.len() - 1].0);
+        let first = run[0].0;
+        let last = run[run.len() - 1].0;
         let segment = (run.len() > 1).then(|| {
             let view = self.shared.view.read();
             view.segments.get(&first.segment()).cloned()
@@ -152,7 +154,8 @@ impl Shared {
     pub fn read_verified(&self, location: Location) -> Result<Stored, Error> {
         let (in_tail, segment) = {
             let view = self.view.read();
-            let (id, offset) = (location.segment(), location.offset());
+            let id = location.segment();
+            let offset = location.offset();
             match view.tail.get(id, offset, location.disk_bytes()) {
                 Some(frame) => (Some(frame), view.segments.get(&id).cloned()),
                 None => (None, view.segments.get(&id).cloned()),
@@ -183,7 +186,9 @@ fn end(location: Location) -> u64 {
 /// Returns how many leading records are close enough on disk to be fetched with a single read.
 fn run_len(sorted: &[Wanted]) -> usize {
     let continues = |pair: &&[Wanted]| {
-        let (first, before, next) = (sorted[0].0, pair[0].0, pair[1].0);
+        let first = sorted[0].0;
+        let before = pair[0].0;
+        let next = pair[1].0;
         let gap = next.offset().checked_sub(end(before));
         next.segment() == first.segment()
             && gap.is_some_and(|gap| gap <= u64::from(next.disk_bytes() / 2))
@@ -200,7 +205,8 @@ fn verified(frame: Bytes, segment: &Segment, location: Location) -> Result<Store
         offset: location.offset(),
         what,
     };
-    let (nonce, offset) = (segment.nonce, location.offset());
+    let nonce = segment.nonce;
+    let offset = location.offset();
     let header = frame::decode_header(&frame, nonce, offset)
         .filter(|header| header.frame_len() == frame.len())
         .ok_or_else(|| corrupt("invalid frame header"))?;
@@ -233,11 +239,10 @@ impl Handles {
         let read = read_full(handle.file.as_ref(), &mut bytes, span.start);
         let read = read.map_err(Error::read(&segment.path))?;
         if read < bytes.len() {
-            let (path, what) = (
-                segment.path.clone(),
-                "a record extends past the end of the segment",
-            );
-            let (segment, offset) = (segment.id, span.start);
+            let path = segment.path.clone();
+            let what = "a record extends past the end of the segment";
+            let segment = segment.id;
+            let offset = span.start;
             return Err(Error::Corrupt {
                 path,
                 segment,

@@ -307,7 +307,8 @@ impl SnapshotReceiver {
         if !self.verified {
             self.verify(&mut || Ok(()))?;
         }
-        let (disk, dir) = (self.disk.as_ref(), self.dir.as_str());
+        let disk = self.disk.as_ref();
+        let dir = self.dir.as_str();
         // A damaged log may have no manifest. Segment numbers then start above every existing file.
         let old = Manifest::read(disk, dir).ok().flatten().unwrap_or_default();
         let names = disk.list(dir).map_err(Error::read(dir))?;
@@ -350,7 +351,8 @@ impl SnapshotReceiver {
             mark: *mark,
             meta: meta.clone(),
         };
-        let (generation, next_segment) = (old.generation, next + 1);
+        let generation = old.generation;
+        let next_segment = next + 1;
         let mut new = Manifest {
             generation,
             next_segment,
@@ -433,13 +435,12 @@ fn find_part(
     is_verified: bool,
     beat: Beat<'_>,
 ) -> Result<Part, Error> {
-    let (incoming, nonce) = (incoming(dir), described.nonce);
+    let incoming = incoming(dir);
+    let nonce = described.nonce;
     let same = |l: &&Listed| l.nonce == nonce && l.len == described.len;
     if let Some(listed) = own.sealed().iter().find(same) {
-        let (from, path) = (
-            segment::path(dir, listed.id),
-            format!("{incoming}/{nonce:016x}.have"),
-        );
+        let from = segment::path(dir, listed.id);
+        let path = format!("{incoming}/{nonce:016x}.have");
         // Keep the link only if every chunk is valid, because writing to it would change the log.
         if disk.hard_link(&from, &path).is_ok() {
             let present = if is_verified {

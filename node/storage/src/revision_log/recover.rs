@@ -166,7 +166,8 @@ fn assemble(
         sealed: (sealed, sealed_compaction),
         ..
     } = gathered;
-    let (id, end) = (flush.id, flush.written);
+    let id = flush.id;
+    let end = flush.written;
     let active = Arc::clone(&segments[&id]);
     let progress = Progress {
         allowed: mark.applied.index,
@@ -228,10 +229,8 @@ fn create(disk: &dyn Disk, dir: &str, options: &Options) -> Result<Manifest, Err
             .map_err(Error::read(&path))?;
         // A crash during creation can leave a segment but no manifest. Such a segment is empty.
         if file.len().map_err(Error::read(&path))? > HEADER_BYTES {
-            let (path, what) = (
-                manifest::path(dir),
-                "segments exist, but the manifest is missing",
-            );
+            let path = manifest::path(dir);
+            let what = "segments exist, but the manifest is missing";
             return Err(Error::Corrupt {
                 path,
                 segment: id,
@@ -518,7 +517,8 @@ impl RevisionLog {
             spawn("revision-log", move || flush::run(&shared))
                 .expect("a process that cannot start its flusher cannot run")
         });
-        let (frame, batch) = (Vec::new(), Batch::default());
+        let frame = Vec::new();
+        let batch = Batch::default();
         let revision = shared.progress.lock().synced_revision;
         let rolled = shared.progress.lock().sealed;
         Self {

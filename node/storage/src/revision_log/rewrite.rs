@@ -64,8 +64,10 @@ pub(super) struct Output {
 
 impl Run {
     pub fn new(inputs: Vec<Listed>, floor: u64, compacted: u64, output: Output) -> Self {
-        let (reading, mark) = ((0, HEADER_BYTES), None);
-        let (kept, dropped) = (Vec::new(), BTreeMap::new());
+        let reading = (0, HEADER_BYTES);
+        let mark = None;
+        let kept = Vec::new();
+        let dropped = BTreeMap::new();
         Self {
             inputs,
             reading,
@@ -317,7 +319,8 @@ fn move_row(shared: &Shared, kind: MetaKind, key: &[u8], from: Location, to: Loc
 
 impl Output {
     pub fn new(file: Box<dyn File>, path: String, id: u32, nonce: u64) -> Self {
-        let (buffer, batch) = (Vec::new(), Batch::default());
+        let buffer = Vec::new();
+        let batch = Batch::default();
         Self {
             file,
             path,

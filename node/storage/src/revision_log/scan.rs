@@ -115,7 +115,8 @@ impl Scanner<'_> {
 
     /// Returns the next frame, or `None` at the limit. An invalid frame is [`Error::Corrupt`].
     pub fn frame(&mut self) -> Result<Option<Frame<'_>>, Error> {
-        let (segment, at) = (self.segment, self.position);
+        let segment = self.segment;
+        let at = self.position;
         match self.next()? {
             Step::Frame(frame) => Ok(Some(frame)),
             Step::Bad { what } => Err(segment.corrupt(at, what)),

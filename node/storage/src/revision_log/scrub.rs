@@ -103,7 +103,8 @@ impl Scrubber {
     }
 
     fn read_on(&mut self, listed: &Listed, budget_bytes: u64) -> Result<Scrubbed, Error> {
-        let (disk, from) = (self.shared.disk.as_ref(), self.at.1);
+        let disk = self.shared.disk.as_ref();
+        let from = self.at.1;
         let path = segment::path(&self.shared.dir, listed.id);
         let file = recover::open_listed(disk, &path, listed, OpenMode::ReadOnly)?;
         let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);

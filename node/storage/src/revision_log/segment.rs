@@ -45,8 +45,10 @@ pub(super) struct Segment {
 
 impl Segment {
     pub fn new(dir: &str, id: u32, nonce: u64, len: u64) -> Self {
-        let (len, synced) = (AtomicU64::new(len), AtomicU64::new(len));
-        let (dead, hiding) = (AtomicU64::new(0), AtomicU64::new(0));
+        let synced = AtomicU64::new(len);
+        let len = AtomicU64::new(len);
+        let dead = AtomicU64::new(0);
+        let hiding = AtomicU64::new(0);
         let retired = AtomicBool::new(false);
         Self {
             id,

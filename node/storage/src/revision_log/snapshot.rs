@@ -113,7 +113,8 @@ impl Contents {
                 "this version does not support its format; upgrade this member",
             ));
         }
-        let (count, meta_len) = (u32_at(body, 20) as usize, u32_at(body, 24) as usize);
+        let count = u32_at(body, 20) as usize;
+        let meta_len = u32_at(body, 24) as usize;
         let mark = frame::decode_applied(&body[32..]).ok_or_else(damaged)?;
         let rest = &body[FIXED_BYTES..];
         let (meta, rest) = rest.split_at_checked(meta_len).ok_or_else(damaged)?;
@@ -129,7 +130,8 @@ impl Contents {
             let (own, later) = sums.split_at_checked(bytes).ok_or_else(damaged)?;
             sums = later;
             let sums = own.chunks_exact(4).map(|sum| u32_at(sum, 0)).collect();
-            let (nonce, compacted_at) = (u64_at(entry, 0), u64_at(entry, 16));
+            let nonce = u64_at(entry, 0);
+            let compacted_at = u64_at(entry, 16);
             files.push(SnapshotFile {
                 nonce,
                 len,
@@ -280,7 +282,8 @@ fn link(shared: &Shared, dir: &Directory) -> Result<Linked, Error> {
     let manifest = shared.manifest.lock();
     let sealed = manifest.sealed().to_vec();
     for (at, listed) in sealed.iter().enumerate() {
-        let (from, to) = (segment::path(&shared.dir, listed.id), dir.file(at));
+        let from = segment::path(&shared.dir, listed.id);
+        let to = dir.file(at);
         shared
             .disk
             .hard_link(&from, &to)
@@ -460,7 +463,8 @@ impl Snapshot {
         let read = read_full(file.as_ref(), &mut wire[1..], place.offset);
         let read = read.map_err(Error::read(&path))?;
         if read < place.len || crc32c(&wire[1..]) != place.sum {
-            let (offset, what) = (place.offset, "chunk checksum mismatch");
+            let offset = place.offset;
+            let what = "chunk checksum mismatch";
             let nonce = contents.files[place.file].nonce;
             let view = dir.shared.view.read();
             let segment = view.segments.values().find(|it| it.nonce == nonce);

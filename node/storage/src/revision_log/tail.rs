@@ -63,7 +63,8 @@ pub(super) struct Tail {
 
 impl Tail {
     pub fn new(segment: u32, offset: u64) -> Self {
-        let (frozen, open) = (VecDeque::new(), Vec::new());
+        let frozen = VecDeque::new();
+        let open = Vec::new();
         Self {
             frozen,
             frozen_bytes: 0,
@@ -165,7 +166,8 @@ impl Tail {
         }
         let mut chunks = Vec::new();
         for chunk in self.frozen.iter().filter(|c| c.segment == segment) {
-            let (start, end) = (chunk.start.max(from), chunk.end().min(to));
+            let start = chunk.start.max(from);
+            let end = chunk.end().min(to);
             if start < end {
                 chunks.push(chunk.frames(start, end));
             }

@@ -460,14 +460,16 @@ fn checked_payload_bytes(entry: &Entry) -> Result<usize, Error> {
 fn check_membership(membership: &Membership) -> Result<(), Error> {
     let ids = membership_ids(membership);
     if ids > MEMBERSHIP_IDS_MAX {
-        let (bytes, bytes_max) = (8 * ids, 8 * MEMBERSHIP_IDS_MAX);
+        let bytes = 8 * ids;
+        let bytes_max = 8 * MEMBERSHIP_IDS_MAX;
         return Err(Error::TooLarge {
             what: "a membership",
             bytes,
             bytes_max,
         });
     }
-    let (bytes, bytes_max) = (membership.leave_context.len(), LEAVE_CONTEXT_BYTES_MAX);
+    let bytes = membership.leave_context.len();
+    let bytes_max = LEAVE_CONTEXT_BYTES_MAX;
     if bytes > bytes_max {
         return Err(Error::TooLarge {
             what: "a membership context",

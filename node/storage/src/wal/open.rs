@@ -318,7 +318,8 @@ fn refuse(disk: &dyn Disk, dir: &str, options: &WalOptions, found: &Found) -> Re
         mark!("vote: lost");
         return lost(found.slots_row.label.to_owned());
     }
-    let (written, now) = (found.survey.incarnation, options.incarnation);
+    let written = found.survey.incarnation;
+    let now = options.incarnation;
     if written >= now {
         return lost(format!(
             "the log was written by incarnation {written} of this directory, but this start would \

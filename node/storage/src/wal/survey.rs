@@ -143,7 +143,8 @@ fn push_missing(whole: &mut Vec<Scan>, from: u32, to: u32) {
 fn mark_gaps(scans: &mut [Scan]) {
     for number in 1..scans.len() {
         let (before, rest) = scans.split_at_mut(number);
-        let (before, scan) = (&before[number - 1], &mut rest[0]);
+        let before = &before[number - 1];
+        let scan = &mut rest[0];
         let Some(header) = &scan.header else { continue };
         let continues = header.start == Start::Continues;
         if continues && before.is_sealed() && header.previous != before.chain {

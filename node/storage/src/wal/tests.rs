@@ -108,7 +108,8 @@ fn appended_entries_are_recovered() {
 
 #[test]
 fn next_wal_segment_is_preallocated_in_steps_or_finished_by_an_append() {
-    let (home, piece) = (Home::new(), crate::space::UNSYNCED_BYTES_MAX);
+    let home = Home::new();
+    let piece = crate::space::UNSYNCED_BYTES_MAX;
     let options = |incarnation| WalOptions {
         segment_bytes: 3 * piece as u32,
         ..options(incarnation)

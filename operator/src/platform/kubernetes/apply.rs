@@ -52,7 +52,8 @@ pub(super) async fn merge<K>(
 where
     K: Clone + DeserializeOwned + std::fmt::Debug,
 {
-    let (params, change) = (patch(), Patch::Merge(change));
+    let params = patch();
+    let change = Patch::Merge(change);
     call(doing, api.patch(name, &params, &change)).await
 }
 
@@ -93,7 +94,8 @@ impl Kubernetes {
         observation: &mut Observation,
         step: &Step,
     ) -> Result<(), Error> {
-        let (cluster, live) = (&mut observation.cluster, &observation.live);
+        let cluster = &mut observation.cluster;
+        let live = &observation.live;
         match step {
             Step::AddFinalizer => self.finalize(cluster, true).await,
             Step::DropFinalizer => self.finalize(cluster, false).await,
@@ -156,12 +158,14 @@ impl Kubernetes {
             | Step::Promote { .. }
             | Step::TransferLeader { .. }
             | Step::MemberRemove { .. }
-            | Step::DeclareAuth { .. } => {
-                let name = |slot| live.names.pod(slot);
-                let members = self.members()?;
-                Ok(members.call(&observation.observed, step, name).await?)
-            }
+            | Step::DeclareAuth { .. } => self.call_member(observation, step).await,
         }
+    }
+
+    async fn call_member(&mut self, observation: &Observation, step: &Step) -> Result<(), Error> {
+        let name = |slot| observation.live.names.pod(slot);
+        let members = self.members()?;
+        Ok(members.call(&observation.observed, step, name).await?)
     }
 
     /// Returns the client for the members' admin service. Fails if no member has been queried yet.

@@ -194,7 +194,8 @@ impl Kubernetes {
             return false;
         }
         let spec = |field: &str| {
-            let (live, ours) = (&live["spec"][field], &set.body["spec"][field]);
+            let live = &live["spec"][field];
+            let ours = &set.body["spec"][field];
             drift::holds(live, ours, false)
         };
         let untouched = spec("template") && spec("updateStrategy");

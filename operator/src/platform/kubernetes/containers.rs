@@ -92,7 +92,8 @@ fn of_member(container: &ContainerStatus) -> (LifeState, Option<String>) {
         return (LifeState::Running, None);
     }
     let waiting = waiting.unwrap_or_default();
-    let (reason, last) = (waiting.reason.unwrap_or_default(), last_exit(container));
+    let reason = waiting.reason.unwrap_or_default();
+    let last = last_exit(container);
     match (reason.as_str(), last) {
         ("ErrImagePull" | "ImagePullBackOff" | "InvalidImageName" | "ErrImageNeverPull", _) => {
             let trouble = image(container, waiting.message);

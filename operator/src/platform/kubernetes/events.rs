@@ -216,7 +216,8 @@ fn of_restore(mode: RestoreMode, before: &KvClusterStatus) -> Notice {
 
 /// Warns about a gap in the backup archive, or about a new timeline that lacks a full backup.
 fn of_timeline(before: &KvClusterStatus, after: &KvClusterStatus) -> Option<Notice> {
-    let (before, after) = (before.backup.as_ref()?, after.backup.as_ref()?);
+    let before = before.backup.as_ref()?;
+    let after = after.backup.as_ref()?;
     let is_new = before.gap.is_none() || before.timeline != after.timeline;
     if let Some(gap) = after.gap.as_ref().filter(|_| is_new) {
         let note = format!("The archive has a gap, and a new timeline has started: {gap}.");
@@ -410,10 +411,8 @@ mod tests {
 
     #[test]
     fn condition_change_emits_its_event_only_once() {
-        let (well, lost) = (
-            status("QuorumHealthy", "True", "QuorumPresent"),
-            status("QuorumHealthy", "False", "QuorumLost"),
-        );
+        let well = status("QuorumHealthy", "True", "QuorumPresent");
+        let lost = status("QuorumHealthy", "False", "QuorumLost");
         let said = of_conditions(&well, &lost);
         assert_eq!(said.len(), 1);
         assert_eq!((said[0].reason, said[0].warning), ("QuorumLost", true));
@@ -423,10 +422,8 @@ mod tests {
 
     #[test]
     fn pausing_and_resuming_send_events() {
-        let (paused, free) = (
-            status("Reconciling", "False", "Paused"),
-            status("Reconciling", "False", "Idle"),
-        );
+        let paused = status("Reconciling", "False", "Paused");
+        let free = status("Reconciling", "False", "Idle");
         assert_eq!(of_conditions(&free, &paused)[0].reason, "Paused");
         assert_eq!(of_conditions(&paused, &free)[0].reason, "Resumed");
     }

@@ -70,7 +70,8 @@ impl Names {
 
     /// Returns the suffix that follows a pod's name in its DNS name.
     pub fn peer_domain(&self) -> String {
-        let (peers, namespace) = (self.peers(), &self.namespace);
+        let peers = self.peers();
+        let namespace = &self.namespace;
         match &self.domain {
             Some(domain) => format!("{peers}.{namespace}.svc.{domain}"),
             None => format!("{peers}.{namespace}.svc"),
@@ -225,7 +226,8 @@ impl Addresses for PodAddresses {
     }
 
     fn peer_url(&self, slot: Slot) -> String {
-        let (pod, domain) = (self.names.pod(slot), self.names.peer_domain());
+        let pod = self.names.pod(slot);
+        let domain = self.names.peer_domain();
         format!("{}://{pod}.{domain}:{PORT_PEER}", self.scheme())
     }
 
@@ -243,7 +245,8 @@ impl Addresses for PodAddresses {
 
     /// Returns the pod's DNS name. Pods are dialed by IP address, but certificates have DNS names.
     fn server_name(&self, slot: Slot) -> Option<String> {
-        let (pod, domain) = (self.names.pod(slot), self.names.peer_domain());
+        let pod = self.names.pod(slot);
+        let domain = self.names.peer_domain();
         Some(format!("{pod}.{domain}"))
     }
 }

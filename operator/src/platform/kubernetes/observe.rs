@@ -181,7 +181,8 @@ impl Kubernetes {
     }
 
     async fn read_set(&self, names: &Names) -> Seen<Option<Value>> {
-        let (doing, sets) = ("the StatefulSet cannot be read", self.sets());
+        let doing = "the StatefulSet cannot be read";
+        let sets = self.sets();
         let live = match call(doing, sets.get_opt(&names.cluster)).await {
             Ok(Some(live)) => live,
             Ok(None) => return Seen::Known(None),

@@ -161,7 +161,8 @@ impl Kubernetes {
             "metadata": {"resourceVersion": object.metadata.resource_version},
             "status": {"conditions": conditions},
         });
-        let (params, change) = (apply::patch(), Patch::Merge(&patch));
+        let params = apply::patch();
+        let change = Patch::Merge(&patch);
         let write = objects.patch_status(&self.name, &params, &change);
         call(doing, write).await.map(|_| ())
     }

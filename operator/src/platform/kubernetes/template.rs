@@ -78,7 +78,8 @@ impl Kubernetes {
         annotations.remove(REJECTED);
         annotations.insert(RENDERED.to_owned(), json!(wanted.digest));
         annotations.insert(INPUTS.to_owned(), json!(wanted.inputs));
-        let (metadata, spec) = (&wanted.body["metadata"], &wanted.body["spec"]);
+        let metadata = &wanted.body["metadata"];
+        let spec = &wanted.body["spec"];
         let retention = &spec["persistentVolumeClaimRetentionPolicy"];
         let changes = [
             ("/metadata/annotations", &json!(annotations)),

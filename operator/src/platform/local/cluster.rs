@@ -331,7 +331,8 @@ impl Local {
             .and_then(|_| without_tls(&resource.spec, self.settings))
             .map_err(|invalid| format!("{shown}: {invalid}"))?;
         secrets::read(&self.manifest.text, &cluster).map_err(|why| format!("{shown}: {why}"))?;
-        let (size, before) = (&cluster.spec.storage.size, &self.cluster.spec.storage.size);
+        let size = &cluster.spec.storage.size;
+        let before = &self.cluster.spec.storage.size;
         if quantity::bytes(size) < quantity::bytes(before) {
             return Err(format!(
                 "{shown}: spec.storage.size: volumes cannot shrink from {before} to {size}. Set \

@@ -75,7 +75,8 @@ pub(super) fn read(manifest: &Manifest, clusters: &[String]) -> Result<Vec<KvKey
 }
 
 fn check(keyspace: &KvKeyspace, manifest: &Manifest, clusters: &[String]) -> Result<(), String> {
-    let (name, spec) = (keyspace.name_any(), &keyspace.spec);
+    let name = keyspace.name_any();
+    let spec = &keyspace.spec;
     if !spec.client_secrets.is_empty()
         || spec.credentials_revision.is_some()
         || spec.when_deleted == RetentionPolicy::Delete
@@ -145,7 +146,8 @@ pub(super) async fn run(
     mut report: impl FnMut(KeyspaceProgress<'_>),
 ) -> Ended {
     let deadline = until.limit.map(|limit| Instant::now() + limit);
-    let (mut keyspaces, mut has_started) = (read(manifest, names), false);
+    let mut keyspaces = read(manifest, names);
+    let mut has_started = false;
     loop {
         if manifest.refresh() {
             keyspaces = read(manifest, names);

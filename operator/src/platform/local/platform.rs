@@ -73,7 +73,8 @@ impl Local {
 
     fn lives(&self, nodes: &BTreeMap<Slot, Seen<NodeView>>) -> BTreeMap<Slot, InstanceView> {
         let mut lives = BTreeMap::new();
-        let (epoch, revision) = (self.epoch_due(), self.revision());
+        let epoch = self.epoch_due();
+        let revision = self.revision();
         for (slot, keeper) in &self.keepers {
             if let Some(life) = keeper.life() {
                 let view = self.life_view(*slot, life, nodes.get(slot), &revision);
@@ -138,7 +139,8 @@ impl Local {
                 .known()
                 .is_some_and(|answer| answer.node.state.is_joined());
             if joined {
-                let (slot, address) = (*slot, self.ports.client(*slot));
+                let slot = *slot;
+                let address = self.ports.client(slot);
                 asked.spawn(async move { (slot, serves(address).await) });
             }
         }

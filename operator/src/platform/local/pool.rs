@@ -103,7 +103,8 @@ impl Pool {
             .iter_mut()
             .zip(reports)
             .map(|(local, report)| {
-                let (mut ended, latest) = (ended.clone(), &latest);
+                let mut ended = ended.clone();
+                let latest = &latest;
                 async move {
                     let stop = async move { drop(ended.wait_for(|it| *it).await) };
                     run(local, forever, &mut Tap { report, latest }, stop).await

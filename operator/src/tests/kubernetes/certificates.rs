@@ -94,7 +94,8 @@ async fn certificates_exist_before_the_first_pod_starts() {
     assert_eq!(around.group().voters().len(), 3);
     until(&mut operator, &around, yes("Ready")).await;
     let seen = status(&around).certificates.expect("certificates");
-    let (peer, client) = (seen.peer.expect("peer"), seen.client.expect("client"));
+    let peer = seen.peer.expect("peer");
+    let client = seen.client.expect("client");
     assert_eq!(peer.serials, [leaf(&around, "orders-peer-tls").serial]);
     assert_eq!(client.serials, [leaf(&around, "orders-client-tls").serial]);
     assert!(peer.not_after < peer.ca_not_after);
@@ -274,10 +275,8 @@ async fn ca_rotation_has_three_phases_that_every_member_confirms() {
     change_authorities(&mut operator, &around, 1).await;
     // The client CA is rotated by the same request.
     until(&mut operator, &around, yes("Ready")).await;
-    let (port, theirs) = (
-        leaf(&around, "orders-client-tls"),
-        leaf(&around, "orders-client-credentials"),
-    );
+    let port = leaf(&around, "orders-client-tls");
+    let theirs = leaf(&around, "orders-client-credentials");
     assert_ne!(port.issuer, clients);
     assert_eq!(theirs.issuer, port.issuer);
     for secret in [
@@ -618,7 +617,8 @@ fn sources(around: &Around) -> Vec<String> {
 #[tokio::test]
 async fn members_switch_to_another_ca_once_all_trust_both() {
     let around = Around::new().await;
-    let (old, new) = (their_authority("orders"), their_authority("orders"));
+    let old = their_authority("orders");
+    let new = their_authority("orders");
     let secrets = [("old", &old), ("new", &new)];
     for (name, authority) in secrets {
         let secret = signed(name, authority, "orders", 86_400);

@@ -288,7 +288,8 @@ async fn deleting_an_unready_pod_is_rejected_if_it_has_become_ready() {
         set_ready("False");
         let mut operator = late(&around);
         let (mut seen, _) = decide(&mut operator).await.expect("there");
-        let (slot, asking) = (Slot(1), None);
+        let slot = Slot(1);
+        let asking = None;
         let lives = &seen.observed.slots.known().expect("pods").lives;
         let uid = lives[&slot].uid.clone();
         if becomes_ready {

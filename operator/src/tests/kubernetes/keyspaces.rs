@@ -95,7 +95,8 @@ fn handshake(around: &Around) -> Certificate {
     let tenant = |key| entry(&around.api.store(), "shop-credentials", key);
     let chain = |pem: &[u8]| files::certificates("pem", pem).unwrap();
     let roots = |pem: &[u8]| Arc::new(files::roots("pem", &chain(pem)).unwrap());
-    let (leaf, host) = (chain(&tenant("tls.crt")), "shop-main.data.svc");
+    let leaf = chain(&tenant("tls.crt"));
+    let host = "shop-main.data.svc";
     accepts_caller(&roots(&member["ca.crt"]), &leaf, now_s()).unwrap();
     let served = chain(&member["tls.crt"]);
     accepts_callee(&roots(&tenant("ca.crt")), &served, host, now_s()).unwrap();
@@ -165,9 +166,11 @@ async fn a_keyspace_is_created_and_deleted_despite_a_fault_at_any_write() {
         assert_eq!(clients(&around), None);
     };
     let counts = || (around.api.store().writes, around.group().calls);
-    let (before, stride) = (counts(), quorate_support::effort::choose(4, 1));
+    let before = counts();
+    let stride = quorate_support::effort::choose(4, 1);
     live().await;
-    let (writes, calls) = (counts().0 - before.0, counts().1 - before.1);
+    let writes = counts().0 - before.0;
+    let calls = counts().1 - before.1;
     for (offset, fault) in (0..writes)
         .flat_map(|at| FAULTS.map(|it| (at, it)))
         .step_by(stride)
@@ -256,7 +259,8 @@ async fn keyspace_stays_ready_while_cluster_adopts_and_rotates_a_shared_ca() {
     assert_eq!(settle(&around).await, Some(Reason::ClusterNotInPool));
     assert!(!names(&around, "secrets").contains(&"shop-credentials".to_owned()));
     let pod = || around.api.store().all("pods")["orders-0"]["metadata"]["uid"].clone();
-    let (first_pod, mut issuers) = (pod(), Vec::new());
+    let first_pod = pod();
+    let mut issuers = Vec::new();
     for token in ["join", "rotate"] {
         let request = format!("ca,token={token},grace=0s");
         let metadata = json!({"annotations": {"quorate.dev/rotate-certificates": request}});
@@ -398,10 +402,8 @@ async fn h87_cluster_leaving_a_shared_ca_keeps_tenants_and_never_exports_the_ca_
     let mut operator = pool(&around).await;
     apply(&around, json!({}));
     settle(&around).await;
-    let (tls, secrets) = (
-        json!({"client": {"authoritySecretName": null}}),
-        json!([{"name": "kamaji", "format": "Kamaji"}]),
-    );
+    let tls = json!({"client": {"authoritySecretName": null}});
+    let secrets = json!([{"name": "kamaji", "format": "Kamaji"}]);
     edit(
         &around,
         &json!({"spec": {"tls": tls, "clientSecrets": secrets}}),

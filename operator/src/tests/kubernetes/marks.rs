@@ -40,7 +40,8 @@ async fn h61_removed_labels_and_pvc_ownership_annotations_are_restored() {
             let all = all.map(|claim| claim["metadata"]["annotations"].clone());
             all.collect::<Vec<Value>>()
         };
-        let (stamped, label) = (stamps(&around), labels(&around, "pods", "orders-0"));
+        let stamped = stamps(&around);
+        let label = labels(&around, "pods", "orders-0");
         for slot in &slots {
             meddle(
                 &around,

@@ -40,7 +40,8 @@ async fn orphaned_members_keep_running_and_are_adopted_by_the_next_cluster() {
         apply_cluster_with(&around, 3, &managed());
         let mut operator = Operator::new(&around);
         operator.converged().await;
-        let (before, uuid) = (uids(&around), status(&around).cluster_uuid);
+        let before = uids(&around);
+        let uuid = status(&around).cluster_uuid;
         delete_alone(&around);
         around.api.store().collector_waits = collector_waits;
         operator.passes(5).await;

@@ -302,7 +302,8 @@ async fn changed_template_restarts_every_pod_leader_last() {
         &around,
         &json!({"spec": {"config": {"election-timeout": "2000"}}}),
     );
-    let (mut order, mut maps) = (Vec::new(), 1);
+    let mut order = Vec::new();
+    let mut maps = 1;
     for _ in 0..400 {
         let idle = operator.pass().await == Some(Requeue::Idle);
         maps = maps.max(names(&around, "configmaps").len());

@@ -44,7 +44,8 @@ async fn recovered(
     call: Option<(usize, CallFault)>,
 ) -> (usize, usize) {
     let around = lost().await;
-    let (writes, calls) = (around.api.store().writes, around.group().calls);
+    let writes = around.api.store().writes;
+    let calls = around.group().calls;
     let survivor = *around
         .group()
         .members

@@ -29,7 +29,8 @@ fn settings(value: &str) -> Value {
 async fn h43_invalid_spec_changes_no_kubernetes_object() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
-    let (before, pods) = (rendered(&around), around.api.store().all("pods"));
+    let before = rendered(&around);
+    let pods = around.api.store().all("pods");
 
     edit(&around, &settings("refused"));
     edit(&around, &json!({"spec": {"storage": {"size": "10Gi"}}}));

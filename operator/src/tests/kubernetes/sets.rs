@@ -731,7 +731,8 @@ impl Admin for Node {
         request: Request<keyspace_pb::SetRequest>,
     ) -> Answer<keyspace_pb::SetResponse> {
         self.faulty(|| {
-            let (mut group, request) = (self.quorum()?, request.into_inner());
+            let mut group = self.quorum()?;
+            let request = request.into_inner();
             group.expect_keyspace(&request.name, request.generation)?;
             let stored = group.keyspaces.entry(request.name.clone()).or_default();
             let generation = request.generation + 1;
@@ -751,7 +752,8 @@ impl Admin for Node {
         request: Request<keyspace_pb::RemoveRequest>,
     ) -> Answer<keyspace_pb::RemoveResponse> {
         self.faulty(|| {
-            let (mut group, request) = (self.quorum()?, request.into_inner());
+            let mut group = self.quorum()?;
+            let request = request.into_inner();
             group.expect_keyspace(&request.name, request.generation)?;
             group.keyspaces.remove(&request.name);
             Ok(Response::new(keyspace_pb::RemoveResponse {}))
@@ -776,7 +778,8 @@ impl Admin for Node {
         &self,
         request: Request<pb::DeclareAuthRequest>,
     ) -> Answer<pb::DeclareAuthResponse> {
-        let (mut group, mut request) = (self.quorum()?, request.into_inner());
+        let mut group = self.quorum()?;
+        let mut request = request.into_inner();
         let dry_run = std::mem::take(&mut request.dry_run);
         let differs = group.auth.as_ref() != Some(&request);
         if !dry_run {
@@ -1024,7 +1027,8 @@ fn has_recreated_account(store: &Store) -> bool {
     let named = settings.and_then(|map| map["data"]["account"].as_str());
     let named = named.map(|text| Vec::from_iter(text.split(' ')));
     named.is_some_and(|words| {
-        let (name, uid) = (words[0], words[1]);
+        let name = words[0];
+        let uid = words[1];
         let account = store.object("serviceaccounts", name);
         account.is_none_or(|account| account["metadata"]["uid"] != uid)
     })

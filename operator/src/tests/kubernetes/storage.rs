@@ -109,7 +109,8 @@ async fn pvc_metadata_follows_the_spec_and_keeps_foreign_keys() {
 async fn h71_unannotated_pvcs_are_adopted_by_querying_their_members() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
-    let (members, uuid) = (around.group().members.clone(), status(&around).cluster_uuid);
+    let members = around.group().members.clone();
+    let uuid = status(&around).cluster_uuid;
     delete(&around);
     operator.converged().await;
     around.settle();

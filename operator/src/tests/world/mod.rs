@@ -737,7 +737,8 @@ impl World {
                 Err("another volume is there".to_owned())
             };
         }
-        let (uid, directory) = (self.draw(), self.draw());
+        let uid = self.draw();
+        let directory = self.draw();
         let volume = Volume {
             uid,
             stamp: Some(stamp.clone()),

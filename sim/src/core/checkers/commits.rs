@@ -12,7 +12,8 @@ impl Checks {
         let Some(running) = hosts.get(&id).and_then(|host| host.running.as_ref()) else {
             return Ok(());
         };
-        let (before, now) = (running.commit, running.node.commit());
+        let before = running.commit;
+        let now = running.node.commit();
         ensure(before <= now, "commit-monotone", || {
             format!("the commit index of {id} decreased from {before} to {now}")
         })?;

@@ -116,7 +116,8 @@ impl Checks {
             | Message::Offer { .. }
             | Message::TimeoutNow => return Ok(()),
         };
-        let (voter, term) = (envelope.from, envelope.term);
+        let voter = envelope.from;
+        let term = envelope.term;
         let first = *self.votes.entry((voter, term)).or_insert(candidate);
         ensure(first == candidate, "vote-once", || {
             format!("{voter} voted for {first} and for {candidate} in term {term}")

@@ -44,7 +44,8 @@ impl Checks {
 
     /// Checks that the core's log ends where its writes and snapshots end.
     pub fn log_is_as_written(&self, id: MemberId, running: &Running) -> Result<(), Violation> {
-        let (last, written) = (running.node.last(), running.memory.last());
+        let last = running.node.last();
+        let written = running.memory.last();
         ensure(last == written, "log-shape", || {
             format!("the log of {id} ends at {last}, but its writes end at {written}")
         })

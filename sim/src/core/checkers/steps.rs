@@ -25,8 +25,11 @@ impl Checks {
     /// Delivers a message to a member, and checks its effect.
     pub fn step(&mut self, envelope: Envelope, running: &mut Running) -> Result<(), Violation> {
         let Envelope { from, to, term, .. } = envelope;
-        let (before, ours) = (running.node.hard_state(), running.memory.last());
-        let (mut is_inert, mut may_ignore, mut is_repeated) = (false, false, false);
+        let before = running.node.hard_state();
+        let ours = running.memory.last();
+        let mut is_inert = false;
+        let mut may_ignore = false;
+        let mut is_repeated = false;
         match envelope.message {
             Message::PreVote { .. } => is_inert = true,
             Message::PreVoteResponse { granted } => may_ignore = granted,
@@ -98,7 +101,8 @@ impl Checks {
         if running.node.role() != RoleKind::Leader {
             return Ok(());
         }
-        let (term, membership) = (running.node.term(), running.node.membership());
+        let term = running.node.term();
+        let membership = running.node.membership();
         let mut silent = Vec::new();
         for peer in membership.members().filter(|peer| *peer != id) {
             let link = self.links.entry((id, term, peer)).or_default();

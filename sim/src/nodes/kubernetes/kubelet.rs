@@ -14,7 +14,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub fn run(kubernetes: &Kubernetes, machine: &Arc<Machine>, tape: &mut Tape) {
-    let (pod, claim) = (pod(machine.number), claim(machine.number));
+    let pod = pod(machine.number);
+    let claim = claim(machine.number);
     let mut mounted = Value::Null;
     loop {
         sleep_ms(tape.between(1, 1000));
@@ -62,7 +63,8 @@ fn run_pod(kubernetes: &Kubernetes, machine: &Arc<Machine>, name: &str, tape: &m
     kubernetes.state.lock().stopped.remove(&machine.number);
     machine.start();
     let scheduled_at = kubernetes.api.store().time();
-    let (mut reported, mut is_ready) = (None, false);
+    let mut reported = None;
+    let mut is_ready = false;
     while kubernetes.is_live("pods", name) {
         let now = (machine.runs(), is_ready);
         if reported.replace(now) != Some(now) {

@@ -47,7 +47,8 @@ struct State {
 
 impl Kubernetes {
     pub fn start(world: &Arc<World>) -> Arc<Self> {
-        let (options, api) = (&world.options, Api::default());
+        let options = &world.options;
+        let api = Api::default();
         let spec = json!({
             "replicas": options.voters,
             "tls": {"peer": {"mode": "Disabled"}, "client": {"mode": "Disabled"}},
@@ -115,12 +116,14 @@ impl Kubernetes {
     /// Checks that the operator does not remove a voter or its PVC without a reason, and that it
     /// keeps a majority running.
     fn check_voters(&self) {
-        let (world, voters) = (&self.world, self.world.voters());
+        let world = &self.world;
+        let voters = self.world.voters();
         let voters = voters
             .iter()
             .map(|(voter, machine)| (voter.id, machine.number));
         let voters: BTreeMap<u64, u64> = voters.collect();
-        let (mut state, expendable) = (self.state.lock(), world.expendable.lock());
+        let mut state = self.state.lock();
+        let expendable = world.expendable.lock();
         state.voted.extend(&voters);
         for (id, slot) in state
             .voted

@@ -39,7 +39,8 @@ pub fn run(kubernetes: &Kubernetes, tape: &mut Tape) {
 }
 
 fn run_until_crash(kubernetes: &Kubernetes, runtime: &Runtime, tape: &mut Tape) {
-    let (world, api) = (&kubernetes.world, &kubernetes.api);
+    let world = &kubernetes.world;
+    let api = &kubernetes.api;
     let mut operator = block_on(runtime, async {
         Operator::new(api, |args, env| {
             check_command(args, env).map_err(|error| error.message)
@@ -48,7 +49,8 @@ fn run_until_crash(kubernetes: &Kubernetes, runtime: &Runtime, tape: &mut Tape) 
     loop {
         let mut happens = |rate| world.has_faults() && tape.chance(rate);
         let rate = world.options.operator_faults;
-        let (fails, dies) = (happens(rate), happens(rate / 4));
+        let fails = happens(rate);
+        let dies = happens(rate / 4);
         let is_stale = happens(world.options.stale_reads);
         let mut store = api.store();
         let write = store.writes + tape.below(2) as usize;
@@ -132,7 +134,8 @@ impl Io for Kubernetes {
         let world = Arc::clone(&self.world);
         let machine = Arc::clone(world.machine_at(url));
         Connection::new(tower::service_fn(move |request| {
-            let (machine, (answer, answered)) = (Arc::clone(&machine), oneshot::channel());
+            let machine = Arc::clone(&machine);
+            let (answer, answered) = oneshot::channel();
             // A call is delivered even if the operator has stopped waiting for it.
             world.spawn_daemon(move |world, tape| {
                 let _ = answer.send(deliver(world, &machine, request, tape));

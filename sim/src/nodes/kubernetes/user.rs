@@ -73,7 +73,8 @@ impl Kubernetes {
 }
 
 fn change_spec(kubernetes: &Kubernetes, tape: &mut Tape) {
-    let (world, options) = (&kubernetes.world, &kubernetes.world.options);
+    let world = &kubernetes.world;
+    let options = &kubernetes.world.options;
     // Keep at least three members if one of them may lose its data.
     let may_shrink = options.damage == 0 && options.data_loss == 0 || options.voters < 3;
     let edit = |spec| kubernetes.edit("kvclusters", CLUSTER, &json!({"spec": spec}));

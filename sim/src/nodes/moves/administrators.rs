@@ -65,7 +65,8 @@ impl Link {
             clients: vec![name.to_owned()],
             ..pb::Settings::default()
         };
-        let (name, settings) = (name.to_owned(), Some(settings));
+        let name = name.to_owned();
+        let settings = Some(settings);
         wait(self.set(pb::SetRequest {
             name,
             generation,
@@ -148,7 +149,8 @@ impl Side for Link {
 
 pub fn start(worlds: &Pair) {
     for name in MOVED {
-        let (shared, mut first) = (worlds.clone(), links(worlds));
+        let shared = worlds.clone();
+        let mut first = links(worlds);
         worlds[0].spawn(move |world, tape| {
             // Create the keyspace before moves start, so that a retry cannot recreate a moved one.
             while !first[0].create(name) {
@@ -198,7 +200,8 @@ fn relocate(
     let Some(from) = (0..2).find(is_source) else {
         return Some(is_wanted.is_none() && rows == [None, None]);
     };
-    let (source, to) = (rows[from]?, 1 - from);
+    let source = rows[from]?;
+    let to = 1 - from;
     match rows[to] {
         Some(copy) if copy.stage() == pb::Stage::Moved && copy.move_id == source.arrived_by => {
             return links[to].remove(copy).map(|()| false);

@@ -49,7 +49,8 @@ pub fn start(worlds: &Pair) -> Vec<Arc<Mutex<Option<Writer>>>> {
     let names = MOVED.into_iter().chain([ROUTED]);
     let all = names.flat_map(|name| (0..WRITERS).map(move |key| (name, key)));
     let start = |(keyspace, key)| {
-        let (shared, ended) = (worlds.clone(), Arc::new(Mutex::new(None)));
+        let shared = worlds.clone();
+        let ended = Arc::new(Mutex::new(None));
         let result = Arc::clone(&ended);
         worlds[0].spawn(move |world, tape| {
             let mut writer = Writer::new(keyspace, key);
@@ -135,10 +136,12 @@ impl Writer {
     }
 
     fn write(&mut self, worlds: &Pair, cluster: usize, value: Option<Bytes>, tape: &mut Tape) {
-        let (key, sent) = (self.key.clone(), value.clone());
+        let key = self.key.clone();
+        let sent = value.clone();
         let answer = self.ask(worlds, cluster, tape, |client| async move {
             let call = client.call(Terms::default());
-            let (interval, prev_kv) = (Interval::Key(key.clone()), false);
+            let interval = Interval::Key(key.clone());
+            let prev_kv = false;
             Ok(match sent {
                 Some(value) => call.put(Put::new(key, value)).await?.0,
                 None => {
@@ -171,14 +174,16 @@ impl Writer {
         } = self.ask(worlds, cluster, tape, read).ok()?;
         let has_moved = self.home.is_some_and(|it| it.0 != cluster);
         self.saw(cluster, revision.0);
-        let (found, observer) = (kvs.pop(), &worlds[0].observer);
+        let found = kvs.pop();
+        let observer = &worlds[0].observer;
         let value = found.as_ref().map(|it| it.value.clone());
         mark!(
             "keyspace: a key is read after its move",
             has_moved && found.is_some()
         );
         let what = || {
-            let (name, before) = (self.keyspace, (&self.value, &self.last_read));
+            let name = self.keyspace;
+            let before = (&self.value, &self.last_read);
             format!(
                 "{name} reads {found:?} in cluster {cluster}, after {before:?} and revision {}",
                 self.floor
@@ -206,7 +211,8 @@ impl Writer {
     }
 
     fn hold_lease(&mut self, worlds: &Pair, cluster: usize, tape: &mut Tape) -> Option<()> {
-        let (asked_ms, held) = (worlds[0].now_ms(), self.lease.map(|it| it.0));
+        let asked_ms = worlds[0].now_ms();
+        let held = self.lease.map(|it| it.0);
         let key = Bytes::from([b"lease-", &self.key[..]].concat());
         let renewed = self.ask(worlds, cluster, tape, move |client| async move {
             let call = client.call(Terms::default());
@@ -221,7 +227,8 @@ impl Writer {
             };
             Ok(call.keep_alive(id).await?.1.map(|_| id))
         });
-        let (renewed, now_ms) = (renewed.ok()?, worlds[0].now_ms());
+        let renewed = renewed.ok()?;
+        let now_ms = worlds[0].now_ms();
         let is_kept = renewed.is_some() || self.lease.is_none_or(|it| now_ms >= it.1);
         if !is_kept && self.is_unrelated_user(&worlds[cluster]) {
             return None;

@@ -27,7 +27,8 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         return Ok(());
     }
     let few = stage.scaled(PODS / 1_000, 1) * 1_000;
-    let (small, large) = (measure(stage, few)?, measure(stage, 10 * few)?);
+    let small = measure(stage, few)?;
+    let large = measure(stage, 10 * few)?;
     for (at, name) in ["restart (s)", "compaction (s)", "peak memory (MiB)"]
         .iter()
         .enumerate()
@@ -77,7 +78,8 @@ fn measure(stage: &Stage, pods: u32) -> Result<[f64; 3]> {
     ensure!(found == u64::from(pods), "{found} of {pods} pods are left");
 
     evict(&cluster)?;
-    let (start, before) = (wait::now(), status(&cluster)?);
+    let start = wait::now();
+    let before = status(&cluster)?;
     let request = json!({"revision": before["header"]["revision"], "physical": true});
     call(&cluster, 0, "kv/compaction", &request)?;
     let obsolete = u64::from(pods / 10) * u64::from(POD_BYTES);

@@ -144,7 +144,8 @@ impl<'a> Store<'a> {
         if !self.archive_fits {
             self.delete(old)?;
         }
-        let (quorate, endpoint) = (program(self.stage), self.cluster.endpoint(new));
+        let quorate = program(self.stage);
+        let endpoint = self.cluster.endpoint(new);
         let timeout = format!("--timeout={}", TIMEOUT.as_secs());
         let backup = |command| {
             shell::output(

@@ -94,7 +94,8 @@ impl<'a> Writes<'a> {
         if timed.is_err() {
             puts.kill()?;
         }
-        let (result, status) = (lines.next(), puts.wait()?);
+        let result = lines.next();
+        let status = puts.wait()?;
         let seconds = timed?;
         std::fs::remove_file(done)?;
         ensure!(status.success(), "a concurrent put failed");

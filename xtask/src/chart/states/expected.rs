@@ -31,7 +31,9 @@ pub fn check(
     began: Instant,
     mut facts: impl FnMut() -> Result<Facts>,
 ) -> Result<()> {
-    let (expected, queries, reached) = (&states()?[state], dashboards::queries()?, wait::now());
+    let expected = &states()?[state];
+    let queries = dashboards::queries()?;
+    let reached = wait::now();
     loop {
         std::thread::sleep(Duration::from_secs(1));
         let facts = facts()?;
@@ -82,7 +84,8 @@ fn wrong_alerts(prometheus: &Prometheus, wanted: &Value, whole: Period) -> Resul
             all.iter().map(|it| it.labels["alertname"].clone()),
         ))
     };
-    let (now, ever) = (fired(whole.lasting(0.0))?, fired(whole)?);
+    let now = fired(whole.lasting(0.0))?;
+    let ever = fired(whole)?;
     let is_right = now == wanted && ever == wanted;
     Ok((!is_right).then(|| format!("the alerts {now:?} are firing, and {ever:?} have fired")))
 }
@@ -124,7 +127,8 @@ fn wrong_series(
         Some(all) => Vec::from_iter(all.iter().map(|(pattern, range)| (&**pattern, range))),
         None => vec![("*", wanted)],
     };
-    let (mut faults, mut used) = (Vec::new(), BTreeSet::new());
+    let mut faults = Vec::new();
+    let mut used = BTreeSet::new();
     for (name, values) in shown {
         let matching = patterns.iter().filter(|it| matches(it.0, name));
         let Some((pattern, range)) = matching.max_by_key(|it| it.0.replace('*', "").len()) else {
@@ -160,7 +164,8 @@ fn bounds(text: &str, facts: &Facts) -> Result<(f64, f64)> {
         return Ok((evaluate(low, facts)?, evaluate(high, facts)?));
     }
     let (value, percent) = text.split_once(" ±").unwrap_or((text, "0"));
-    let (value, percent) = (evaluate(value, facts)?, percent.trim_end_matches('%'));
+    let value = evaluate(value, facts)?;
+    let percent = percent.trim_end_matches('%');
     let margin = value.abs() * percent.parse::<f64>()? / 100.0;
     Ok((value - margin, value + margin))
 }
@@ -168,10 +173,8 @@ fn bounds(text: &str, facts: &Facts) -> Result<(f64, f64)> {
 /// Evaluates numbers and named measurements that are joined by `*` and `/`.
 fn evaluate(text: &str, facts: &Facts) -> Result<f64> {
     if let Some(at) = text.rfind(['*', '/']) {
-        let (left, right) = (
-            evaluate(&text[..at], facts)?,
-            evaluate(&text[at + 1..], facts)?,
-        );
+        let left = evaluate(&text[..at], facts)?;
+        let right = evaluate(&text[at + 1..], facts)?;
         return Ok(if text[at..].starts_with('*') {
             left * right
         } else {
@@ -185,7 +188,9 @@ fn evaluate(text: &str, facts: &Facts) -> Result<f64> {
 /// A tidy rule: `expected.yaml` has a value for every dashboard panel, and names no other panel.
 pub fn every_panel_has_a_value() -> Result<Vec<Finding>> {
     let panels = BTreeSet::from_iter(dashboards::queries()?.into_iter().map(|it| it.place));
-    let (states, mut named, mut valued) = (states()?, BTreeSet::new(), BTreeSet::new());
+    let states = states()?;
+    let mut named = BTreeSet::new();
+    let mut valued = BTreeSet::new();
     for state in states.as_object().into_iter().flat_map(|it| it.values()) {
         for (panel, wanted) in SECTIONS
             .iter()

@@ -37,7 +37,8 @@ impl Load {
     pub fn start(endpoints: &[String], rate: u32, token: Option<&str>) -> Self {
         let counts = Arc::<Counts>::default();
         let clients = (0..CLIENTS).map(|client| {
-            let (counts, endpoints) = (Arc::clone(&counts), endpoints.to_vec());
+            let counts = Arc::clone(&counts);
+            let endpoints = endpoints.to_vec();
             let token = token.map(str::to_owned);
             std::thread::spawn(move || send(&counts, &endpoints, client, rate, token.as_deref()))
         });
@@ -75,20 +76,17 @@ impl Drop for Load {
 }
 
 fn send(counts: &Counts, endpoints: &[String], client: u32, rate: u32, token: Option<&str>) {
-    let (agent, value) = (http::agent(), STANDARD.encode("x".repeat(VALUE_BYTES)));
-    let (mut endpoints, interval) = (
-        endpoints.iter().cycle().peekable(),
-        Duration::from_secs(1) / rate,
-    );
+    let agent = http::agent();
+    let value = STANDARD.encode("x".repeat(VALUE_BYTES));
+    let mut endpoints = endpoints.iter().cycle().peekable();
+    let interval = Duration::from_secs(1) / rate;
     let mut due = wait::now() + interval * client;
     let authorization = token.map(|token| ("authorization", token));
     for turn in (0..).take_while(|_| !counts.is_over.load(Ordering::Relaxed)) {
         std::thread::sleep(due.saturating_duration_since(wait::now()));
         due = (due + interval * CLIENTS).max(wait::now());
-        let (key, began) = (
-            format!("k{}", (turn * CLIENTS + client) % KEYS),
-            wait::now(),
-        );
+        let key = format!("k{}", (turn * CLIENTS + client) % KEYS);
+        let began = wait::now();
         let url = format!("http://{}", endpoints.peek().map_or("", |it| it.as_str()));
         let mut put = agent
             .post(format!("{url}/v3/kv/put"))

@@ -64,7 +64,8 @@ pub struct Options {
 }
 
 pub fn run(tools: &Tools, options: &Options) -> Result<()> {
-    let (server, texts) = (cluster::quorate()?, options.states.iter().flatten());
+    let server = cluster::quorate()?;
+    let texts = options.states.iter().flatten();
     let is_named = |state: &&(&str, State)| texts.clone().any(|text| state.0.contains(text));
     let chosen = Vec::from_iter(STATES.iter().filter(is_named));
     ensure!(!chosen.is_empty(), "no state has such a name");
@@ -272,7 +273,8 @@ fn bad_certificates(mut setup: Setup<'_>) -> Result<()> {
     let dir = setup.dir.join("certificates");
     certificates::create(&dir)?;
     let file = |name: &str| dir.join(name).display().to_string();
-    let (ca, key) = (file("ca.crt"), file("ca.key"));
+    let ca = file("ca.crt");
+    let key = file("ca.key");
     let expired = ["x509", "-in", &ca, "-signkey", &key, "-days", "0"];
     fs::write(&ca, shell::output("openssl", &expired)?)?;
     let mut world = setup.start()?;
@@ -310,10 +312,8 @@ fn bad_certificates(mut setup: Setup<'_>) -> Result<()> {
 
 /// Checks the panels and alerts while the backup bucket denies every request.
 fn denied_bucket(setup: Setup<'_>) -> Result<()> {
-    let (listener, file) = (
-        TcpListener::bind("127.0.0.1:0")?,
-        setup.dir.join("credentials"),
-    );
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let file = setup.dir.join("credentials");
     let endpoint = listener.local_addr()?;
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {

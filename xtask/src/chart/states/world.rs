@@ -69,7 +69,8 @@ impl<'a> Setup<'a> {
             [member_job(slots.map(|slot| {
                 (format!("m{slot}"), cluster.endpoint(slot))
             }))];
-        let (dir, port) = (self.dir.join("prometheus"), BASE_PORT + 90);
+        let dir = self.dir.join("prometheus");
+        let port = BASE_PORT + 90;
         let is_loaded = |alert: &Alert| {
             alert.file == "members.yaml" && (self.is_timed || alert.name != "QuorateRequestsSlow")
         };
@@ -102,7 +103,9 @@ impl World<'_> {
 
     /// Checks the alerts and panels against this cluster state's entry in `expected.yaml`.
     pub fn check(&mut self) -> Result<()> {
-        let (loads, cluster, started) = (&mut self.loads, &self.cluster, self.started);
+        let loads = &mut self.loads;
+        let cluster = &self.cluster;
+        let started = self.started;
         let mut cpu = Vec::new();
         expected::check(&self.prometheus, self.setup.state, self.began, || {
             let mut facts = process_facts(cluster, &mut cpu)?;

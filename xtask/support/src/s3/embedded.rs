@@ -82,7 +82,8 @@ struct Handler {
 impl Handler {
     async fn accept(self, listener: TcpListener, tls: Option<TlsAcceptor>) {
         while let Ok((stream, _)) = listener.accept().await {
-            let (handler, tls) = (self.clone(), tls.clone());
+            let handler = self.clone();
+            let tls = tls.clone();
             tokio::spawn(async move {
                 match tls {
                     Some(tls) => handler.serve(tls.accept(stream).await?).await,

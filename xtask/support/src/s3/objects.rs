@@ -47,7 +47,8 @@ impl S3 for Objects {
     ) -> S3Result<S3Response<GetObjectOutput>> {
         let all = self.0.lock().await;
         let (object, bytes) = all.get(&request.input.key).ok_or(s3_error!(NoSuchKey))?;
-        let (len, range) = (bytes.len() as u64, request.input.range);
+        let len = bytes.len() as u64;
+        let range = request.input.range;
         let part = range.map_or(Ok(0..len), |range| range.check(len))?;
         let body = bytes[part.start as usize..part.end as usize].to_vec();
         Ok(S3Response::new(GetObjectOutput {
@@ -78,10 +79,12 @@ impl S3 for Objects {
         &self,
         request: S3Request<ListObjectsV2Input>,
     ) -> S3Result<S3Response<ListObjectsV2Output>> {
-        let (input, all) = (request.input, self.0.lock().await);
+        let input = request.input;
+        let all = self.0.lock().await;
         let prefix = input.prefix.unwrap_or_default();
         let after = input.start_after.map_or(Bound::Unbounded, Bound::Excluded);
-        let (mut objects, mut folders) = (Vec::new(), BTreeSet::new());
+        let mut objects = Vec::new();
+        let mut folders = BTreeSet::new();
         for (key, (object, _)) in all.range((after, Bound::Unbounded)) {
             let Some(rest) = key.strip_prefix(&prefix) else {
                 continue;
@@ -107,7 +110,8 @@ impl S3 for Objects {
         &self,
         request: S3Request<DeleteObjectsInput>,
     ) -> S3Result<S3Response<DeleteObjectsOutput>> {
-        let (mut all, mut deleted) = (self.0.lock().await, Vec::new());
+        let mut all = self.0.lock().await;
+        let mut deleted = Vec::new();
         for ObjectIdentifier { key, .. } in request.input.delete.objects {
             all.remove(&key);
             deleted.push(DeletedObject {

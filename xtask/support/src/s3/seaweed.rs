@@ -42,7 +42,8 @@ impl Server {
     }
 
     fn try_start(dir: &Path, host: &str) -> Result<Self> {
-        let (program, keys) = (program()?, [Key::random()?, Key::random()?]);
+        let program = program()?;
+        let keys = [Key::random()?, Key::random()?];
         let dir = dir.join(&keys[0].id);
         fs::create_dir_all(&dir)?;
         let credentials = keys
@@ -53,7 +54,8 @@ impl Server {
             dir.join("s3.json"),
             json!({"identities": [identity]}).to_string(),
         )?;
-        let (log, ports) = (File::create(dir.join("weed.log"))?, free_ports()?);
+        let log = File::create(dir.join("weed.log"))?;
+        let ports = free_ports()?;
         let mut command = command(&program, &dir, host, &ports);
         let plain = format!("http://{host}:{}", ports[0]);
         command
@@ -65,7 +67,8 @@ impl Server {
             endpoint: plain.clone(),
             keys,
         };
-        let (agent, filer) = (http::agent(), format!("http://127.0.0.1:{}", ports[2]));
+        let agent = http::agent();
+        let filer = format!("http://127.0.0.1:{}", ports[2]);
         wait::try_until("the S3 server", Duration::from_mins(1), || {
             if server.process.try_wait()?.is_some() {
                 bail!(

@@ -94,7 +94,9 @@ pub async fn save(file: &Path, stale: Stale, common: &Common) -> Result<(), Fail
 }
 
 pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
-    let (file, format, access) = (&args.file, args.format, args.access);
+    let file = &args.file;
+    let format = args.format;
+    let access = args.access;
     if file.as_os_str() == "-" {
         return Err(Failure::usage(
             "an export cannot go to standard output. Specify a file path.",
@@ -190,12 +192,14 @@ async fn convert(
 ) -> Result<(Part, Saved), Failure> {
     // Report an invalid path before the slow export starts.
     drop(Part::new(file).map_err(|error| failed(file, &error))?);
-    let (found, scratch) = (source.find().await?, archive::scratch()?);
+    let found = source.find().await?;
+    let scratch = archive::scratch()?;
     let to = scratch.destination().clone();
     let mut highest_revision = 0;
     let store = match found {
         Found::Archive(opener) => {
-            let (wanted, to) = (point.selector(), to.clone());
+            let wanted = point.selector();
+            let to = to.clone();
             let job =
                 move |observer: Observer<'_>| restore::restore(&opener()?, &wanted, &to, observer);
             let restored = archive::work("Restoring", job).await?;
@@ -239,7 +243,8 @@ pub fn write(
     format: Format,
     observer: Observer<'_>,
 ) -> Result<Part, snapshot::Error> {
-    let (mut part, mut done) = (Part::new(file)?, 0);
+    let mut part = Part::new(file)?;
+    let mut done = 0;
     let mut sink = |piece: tonic::codegen::Bytes, remaining_bytes| {
         part.write(&piece)?;
         done += piece.len() as u64;

@@ -202,7 +202,8 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
 
 impl RestoreArgs {
     async fn restore(&self) -> Result<Summary, Failure> {
-        let (member, source) = (self.member()?, &self.source);
+        let member = self.member()?;
+        let source = &self.source;
         // Do not probe `--follow`'s source: a standby must resume even if its archive is missing.
         if self.follow && is_data_directory(&source.file) {
             return Err(source::needs_archive());

@@ -120,7 +120,8 @@ impl Source {
             let Some(bytes) = bytes else {
                 return Ok(Found::Archive(opener));
             };
-            let (scratch, name) = (archive::scratch()?, "snapshot.db");
+            let scratch = archive::scratch()?;
+            let name = "snapshot.db";
             restore::download(
                 &archive,
                 bytes,
@@ -155,7 +156,8 @@ impl Source {
     /// Copies the state of a stopped member, and prints its last revision and any possible data
     /// loss.
     pub async fn salvage(&self, to: Destination) -> Result<Store, Failure> {
-        let (dir, wal_dir) = (self.file.clone(), self.source_wal_dir.clone());
+        let dir = self.file.clone();
+        let wal_dir = self.source_wal_dir.clone();
         let job = move || {
             let _spinner = progress::spinner("Reading the data directory");
             let mut check = |_| Ok(archive::check_interrupt().map_err(io::Error::other)?);
@@ -167,7 +169,8 @@ impl Source {
             loss,
             has_peers,
         } = salvaged.map_err(|error| failed(&self.file, &error))?;
-        let (dir, reader) = (self.file.display(), store.reader());
+        let dir = self.file.display();
+        let reader = store.reader();
         eprintln!("The last revision in {dir} is {}.", reader.revision());
         if let Some(why) = loss {
             eprintln!(

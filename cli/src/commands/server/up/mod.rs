@@ -527,7 +527,9 @@ fn visible_len(line: &str) -> usize {
 
 /// Truncates a line to `width` visible characters, and keeps all its color codes.
 fn cut(line: &str, width: usize) -> String {
-    let (mut kept, mut used, mut in_code) = (String::new(), 0, false);
+    let mut kept = String::new();
+    let mut used = 0;
+    let mut in_code = false;
     for c in line.chars() {
         if c == '\x1b' {
             in_code = true;

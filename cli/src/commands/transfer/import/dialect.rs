@@ -93,13 +93,15 @@ impl Evidence {
             ([], Some(given)) => return Ok(given),
             ([marked], Some(given)) if *marked == given => return Ok(given),
             ([marked], Some(given)) => {
-                let (marked, given) = (name(*marked), name(given));
+                let marked = name(*marked);
+                let given = name(given);
                 return Err(format!(
                     "its format is {marked}, not {given}. Omit --format"
                 ));
             }
             ([first, second, ..], _) => {
-                let (first, second) = (name(*first), name(*second));
+                let first = name(*first);
+                let second = name(*second);
                 return Err(format!(
                     "it mixes the formats {first} and {second}. Import each separately"
                 ));
@@ -121,7 +123,8 @@ impl Evidence {
     }
 
     fn guess(&self, marked: Option<Dialect>) -> Option<Dialect> {
-        let (stamped, bare) = (self.stamped, self.bare);
+        let stamped = self.stamped;
+        let bare = self.bare;
         // Require only a majority, because short plain-text keys can be valid base64 by chance.
         let is_text = stamped.base64 < stamped.all && 2 * stamped.encoded_names < stamped.all;
         let is_quorates = (stamped.all == 0 || is_text)

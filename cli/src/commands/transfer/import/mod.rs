@@ -140,7 +140,9 @@ pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
     if let Some(largest) = largest {
         check_size(&client, largest).await.map_err(rejected)?;
     }
-    let (mut counts, mut batch, mut bytes) = (Counts::default(), BTreeMap::new(), 0);
+    let mut counts = Counts::default();
+    let mut batch = BTreeMap::new();
+    let mut bytes = 0;
     let mut pairs = spool.pairs(dialect).map_err(rejected)?.peekable();
     let bar = progress::keys(
         if args.dry_run {

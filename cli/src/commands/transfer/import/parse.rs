@@ -176,7 +176,8 @@ impl<'de> Visitor<'de> for Header {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Dialect, A::Error> {
-        let (mut has_text_id, mut has_numeric_revision) = (false, false);
+        let mut has_text_id = false;
+        let mut has_numeric_revision = false;
         while let Some(name) = fields.next_key::<String>()? {
             match (name.as_str(), fields.next_value_seed(ScalarOf("header"))?) {
                 ("cluster_id", Scalar::Text(id)) => has_text_id = !id.starts_with("0x"),
@@ -352,7 +353,8 @@ impl<'de> Visitor<'de> for &mut Parser<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
-        let (line, mut object) = (self.progress.lines.get(), Object::default());
+        let line = self.progress.lines.get();
+        let mut object = Object::default();
         while let Some(name) = fields.next_key::<String>()? {
             if object.has(&[&name]) {
                 return Err(A::Error::custom(format!(

@@ -138,7 +138,8 @@ fn number(file: &mut impl Read) -> Result<u64, String> {
 }
 
 fn field(file: &mut impl Read) -> Result<Field, String> {
-    let (kind, len) = (number(file)?, number(file)?);
+    let kind = number(file)?;
+    let len = number(file)?;
     let text = io::read_to_string(file.take(len)).map_err(failed)?;
     Ok(match kind {
         0 => Field::Missing,

@@ -176,7 +176,8 @@ impl Present {
 async fn mirror(source: &Store, copy: &mut Replica) -> Result<(u64, Vec<pb::PutRequest>), Failure> {
     let mut wanted = source.scan(b"", copy.source_revision).await?;
     let mut present = Present::new(copy).await?;
-    let (mut keys, mut leases) = (0, Vec::new());
+    let mut keys = 0;
+    let mut leases = Vec::new();
     let total = match progress::is_shown() {
         true => source.checked(wanted.count().await)?.cast_unsigned(),
         false => 0,
@@ -198,7 +199,8 @@ async fn mirror(source: &Store, copy: &mut Replica) -> Result<(u64, Vec<pb::PutR
         }
         if theirs.lease != 0 {
             // Copy the key, because a slice would keep its entire page in memory.
-            let (key, lease) = (theirs.key.to_vec().into(), theirs.lease);
+            let key = theirs.key.to_vec().into();
+            let lease = theirs.lease;
             leases.push(pb::PutRequest {
                 key,
                 lease,
@@ -231,7 +233,8 @@ async fn follow(source: &Store, copy: &mut Replica, printer: &Printer) -> Result
     let Ok(mut watch) = once.watch(create).await else {
         return Ok(());
     };
-    let (mut ticks, mut told) = (tokio::time::interval(REPORT_INTERVAL), None);
+    let mut ticks = tokio::time::interval(REPORT_INTERVAL);
+    let mut told = None;
     loop {
         let events = tokio::select! {
             events = watch.next() => events,

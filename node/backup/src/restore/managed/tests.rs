@@ -83,7 +83,8 @@ impl Node {
             let mut import = Import::begin(Arc::clone(&to.disk), to.dir, to.options).unwrap();
             import.flush().map_err(|error| error.to_string())
         };
-        let (clock, metrics) = (Arc::new(SystemClock::new()), Arc::new(Metrics::default()));
+        let clock = Arc::new(SystemClock::new());
+        let metrics = Arc::new(Metrics::default());
         let restorer = Restorer::new(to, import_no_keys, clock, metrics);
         Self {
             restorer,

@@ -56,7 +56,8 @@ impl Heads {
         let Some(last) = self.len.checked_sub(1) else {
             return 0..0;
         };
-        let (heads, wanted) = (&self.heads[..self.len], head(key, self.shared));
+        let heads = &self.heads[..self.len];
+        let wanted = head(key, self.shared);
         let start = heads.partition_point(|it| *it < wanted);
         // Take the common prefix from the key that the caller is about to read anyway.
         let prefix = &key_at(start.min(last))[..self.shared];

@@ -9,7 +9,8 @@ use quorate_raft::{EntryId, LogIndex, Message, Term};
 /// A follower that has applied this value as entry 2, and wants to compare.
 fn follower(value: &[u8]) -> TestCore {
     let mut lone = TestCore::of(3, 1 << 20);
-    let (term, index) = (Term(1), LogIndex(1));
+    let term = Term(1);
+    let index = LogIndex(1);
     let append = Message::Append {
         prev: EntryId { term, index },
         entries: vec![entry(2, 2, &put(7, 1, value))],
@@ -80,7 +81,8 @@ fn state_comparison_uses_the_latest_digest_if_the_requested_one_is_gone() {
     let is_question = |sent: &PeerMessage| matches!(sent, PeerMessage::Compare { .. });
     let mut ahead = follower(b"a");
     ahead.core.comparison = Comparison::new(false);
-    let (index, digest) = (LogIndex(1), 7);
+    let index = LogIndex(1);
+    let digest = 7;
     ahead.hear(ahead.peers[0], PeerMessage::Compare { index, digest });
     ahead.tick();
     let mut lagging = follower(b"b");

@@ -29,7 +29,8 @@ fn repair_snapshot_is_sent_only_if_quorum_holds_without_the_recipient() {
         "a follower sends nothing"
     );
     let mut lone = TestCore::elected();
-    let (damaged, other) = (lone.peers[0], lone.peers[1]);
+    let damaged = lone.peers[0];
+    let other = lone.peers[1];
     for peer in [damaged, other] {
         acknowledge(&mut lone, peer);
     }

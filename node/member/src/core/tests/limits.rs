@@ -192,7 +192,8 @@ fn refusal(sent: &[(u64, PeerMessage)]) -> Option<(u64, ForwardRefusal, Vec<u64>
 #[test]
 fn f14_forwarded_proposals_over_the_limit_are_rejected() {
     let mut lone = TestCore::leading(1 << 40);
-    let (term, last) = (lone.core.raft.term(), lone.core.raft.status().last);
+    let term = lone.core.raft.term();
+    let last = lone.core.raft.status().last;
     let large = put(1, 2, &vec![7; 1 << 20]);
     // Forwarded commands are queued until the event loop runs again, up to a limit in bytes.
     lone.take_sent();
@@ -240,7 +241,8 @@ fn rejected_forwarded_command_is_reported_to_its_sender() {
 #[test]
 fn g16_membership_reply_is_accepted_only_from_the_member_that_was_asked() {
     let mut lone = TestCore::of(3, 1 << 20);
-    let (leader, other) = (lone.peers[0], lone.peers[1]);
+    let leader = lone.peers[0];
+    let other = lone.peers[1];
     append(&mut lone, leader, 1, Vec::new(), 1);
     lone.core.connected.insert(leader, 0);
     let (reply, mut answer) = Reply::channel();
@@ -282,7 +284,8 @@ fn asked(lone: &mut TestCore, leader: u64) -> usize {
 #[test]
 fn rejected_request_is_resent_after_a_tick_or_on_a_leader_change() {
     let mut lone = TestCore::of(3, 1 << 20);
-    let (leader, successor) = (lone.peers[0], lone.peers[1]);
+    let leader = lone.peers[0];
+    let successor = lone.peers[1];
     append(&mut lone, leader, 1, Vec::new(), 1);
     lone.core.connected = [(leader, 0), (successor, 0)].into();
     let _answer = lone.propose(b"x");
@@ -325,7 +328,8 @@ fn rejected_request_is_resent_after_a_tick_or_on_a_leader_change() {
 #[test]
 fn member_may_stop_only_if_a_healthy_quorum_remains() {
     let mut lone = TestCore::elected();
-    let (follower, other) = (lone.peers[0], lone.peers[1]);
+    let follower = lone.peers[0];
+    let other = lone.peers[1];
     let may_stop = |lone: &TestCore, id| lone.core.can_stop(id).unwrap().allowed;
     let answer = |lone: &mut TestCore, from, outcome| {
         lone.hear_raft(from, 2, Message::AppendResponse { outcome });
@@ -358,7 +362,8 @@ fn membership_view_has_the_index_of_the_applied_membership() {
     let leader = lone.peers[0];
     append(&mut lone, leader, 1, Vec::new(), 1);
     let shown = |lone: &TestCore| {
-        let (view, status) = (lone.core.view(), lone.core.status());
+        let view = lone.core.view();
+        let status = lone.core.status();
         let of_status = (status.membership_index, status.membership_settled);
         assert_eq!((view.index, view.settled), of_status);
         (view.index, view.settled, view.members.len())

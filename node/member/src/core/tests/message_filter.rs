@@ -25,7 +25,8 @@ fn far_ahead_term_is_accepted_once_a_majority_of_peers_reports_it() {
 fn b07_impossible_messages_are_dropped_and_the_member_keeps_running() {
     let mut lone = TestCore::of(3, 1 << 20);
     let peers = lone.peers.clone();
-    let (good, bad) = (put(1, 1, b"x"), put(1, 2, b"y"));
+    let good = put(1, 1, b"x");
+    let bad = put(1, 2, b"y");
     let append = |prev, entries, commit| Message::Append {
         prev,
         entries,

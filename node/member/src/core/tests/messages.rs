@@ -9,7 +9,8 @@ use quorate_raft::{AppendOutcome, Envelope, LogIndex, Message, ReadId};
 
 fn follower() -> TestCore {
     let mut lone = TestCore::of(3, 1 << 20);
-    let (commit, round) = (LogIndex(1), 1);
+    let commit = LogIndex(1);
+    let round = 1;
     lone.hear_raft(lone.peers[0], 2, Message::Heartbeat { commit, round });
     let first_barrier = asked_round(&mut lone).unwrap();
     confirm(&mut lone, 2, first_barrier);
@@ -58,15 +59,18 @@ fn queued_read_starts_as_soon_as_the_current_read_index_round_completes() {
 
 /// Returns a follower whose lease keep-alive was answered, but still awaits its ReadIndex round.
 fn renewed() -> (TestCore, Answer<Option<u64>>, ReadId) {
-    let (mut lone, (reply, mut answer)) = (follower(), Reply::channel());
-    let (id, renews) = (7, true);
+    let mut lone = follower();
+    let (reply, mut answer) = Reply::channel();
+    let id = 7;
+    let renews = true;
     let question = LeaseQuestion { id, renews };
     lone.core.input(Input::Lease { question, reply });
     lone.turn();
     let PeerMessage::Leases { call, .. } = lone.sent[0].1 else {
         panic!("the leader is not asked: {:?}", lone.sent);
     };
-    let (round, answers) = (asked_round(&mut lone).unwrap(), vec![Some(9000)]);
+    let round = asked_round(&mut lone).unwrap();
+    let answers = vec![Some(9000)];
     lone.hear(lone.peers[0], PeerMessage::LeasesReply { call, answers });
     assert!(answer.try_recv().is_err(), "it may have been deposed");
     (lone, answer, round)
@@ -82,7 +86,8 @@ fn lease_renewal_succeeds_once_a_read_barrier_confirms_the_leader() {
 #[test]
 fn lease_renewal_is_not_acknowledged_if_the_leader_has_changed() {
     let (mut lone, mut answer, _) = renewed();
-    let (commit, round) = (LogIndex(1), 1);
+    let commit = LogIndex(1);
+    let round = 1;
     lone.hear_raft(lone.peers[1], 3, Message::Heartbeat { commit, round });
     lone.turn();
     let round = asked_round(&mut lone).unwrap();
@@ -132,7 +137,8 @@ fn keep_alive_batch_delay_is_shorter_if_a_client_renews_in_a_loop() {
     for (next, waits_us) in [(3, 10_000), (1, 1000)] {
         let mut lone = follower();
         let ask = |lone: &mut TestCore, id| {
-            let (question, reply) = (LeaseQuestion { id, renews: true }, Reply::channel().0);
+            let question = LeaseQuestion { id, renews: true };
+            let reply = Reply::channel().0;
             lone.core.input(Input::Lease { question, reply });
         };
         ask(&mut lone, 1);

@@ -15,7 +15,8 @@ fn refuse(lone: &mut TestCore, member: u64, by: u64, why: HelloRefusal) {
 #[test]
 fn removal_reported_by_a_minority_does_not_stop_the_member() {
     let mut lone = TestCore::of(3, 1 << 20);
-    let (me, peers) = (lone.core.id(), lone.peers.clone());
+    let me = lone.core.id();
+    let peers = lone.peers.clone();
     refuse(&mut lone, 55, peers[0], HelloRefusal::Removed);
     refuse(&mut lone, 55, peers[1], HelloRefusal::Removed);
     assert!(!lone.core.removed, "an earlier member of this directory");
@@ -39,7 +40,8 @@ fn removal_reported_by_a_minority_does_not_stop_the_member() {
 #[test]
 fn w7_peer_needs_valid_proof_to_declare_a_data_directory_stale() {
     let mut lone = TestCore::of(3, 1 << 20);
-    let (me, peer) = (lone.core.id(), lone.peers[0]);
+    let me = lone.core.id();
+    let peer = lone.peers[0];
     let forged = OwnIncarnation::new([9; 16], 1 << 40, 1).told_to(peer).start;
     for _ in 0..100 {
         refuse(&mut lone, me, peer, HelloRefusal::Stale(forged));
@@ -53,7 +55,8 @@ fn w7_peer_needs_valid_proof_to_declare_a_data_directory_stale() {
 #[test]
 fn n9_member_with_unrecognized_directory_exchanges_no_peer_messages() {
     let mut lone = TestCore::of(3, 1 << 20);
-    let (me, peers) = (lone.core.id(), lone.peers.clone());
+    let me = lone.core.id();
+    let peers = lone.peers.clone();
     refuse(&mut lone, me, peers[0], HelloRefusal::OtherDirectory);
     lone.take_sent();
     for _ in 0..100 {

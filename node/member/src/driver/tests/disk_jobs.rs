@@ -96,7 +96,9 @@ fn started(disk: &SimDisk, new: &NewMember) -> (Driver, Owner, Arc<HandClock>) {
 fn applied_after(base: &SimDisk, new: &NewMember, jobs_max: usize) -> (EntryId, usize) {
     let disk = base.fork(0);
     let (mut driver, mut owner, clock) = started(&disk, new);
-    let (mut batch, mut jobs, mut done) = (vec![replaced(new)], Vec::new(), 0);
+    let mut batch = vec![replaced(new)];
+    let mut jobs = Vec::new();
+    let mut done = 0;
     for _ in 0..4 {
         clock.advance(TICK);
         driver.turn(&mut batch).unwrap();
@@ -163,7 +165,8 @@ fn f12_process_pause_does_not_count_toward_the_disk_timeout() {
 #[test]
 fn f12_member_with_a_full_disk_waits_for_space_instead_of_exiting() {
     let new = member();
-    let (disk, clock) = (deposed(&new), Arc::new(HandClock::default()));
+    let disk = deposed(&new);
+    let clock = Arc::new(HandClock::default());
     let mut driver = driver_with(&disk, &new, clock.clone(), Vec::new());
     disk.set_full(true);
     // These entries do not fit in the rest of the current segment.

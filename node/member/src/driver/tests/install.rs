@@ -260,7 +260,8 @@ pub fn running<T>(
         dialer: Dialer::real(None),
     };
     let transport = Transport::start(port, Arc::new(sink)).unwrap();
-    let (turns, counted) = (Arc::clone(&shared.turns), Arc::clone(&metrics));
+    let turns = Arc::clone(&shared.turns);
+    let counted = Arc::clone(&metrics);
     let (thread, other) = begin(wal, turns, clock, counted);
     let history = History {
         disk: disk.door(),
@@ -507,7 +508,8 @@ fn snapshot_installs_even_if_its_entries_arrive_in_the_meantime() {
             commit: LogIndex(NEW),
         },
     };
-    let (from, messages) = (LEADER, vec![PeerMessage::Raft(append)]);
+    let from = LEADER;
+    let messages = vec![PeerMessage::Raft(append)];
     driver.core.input(Input::Messages { from, messages });
     finish_exchange(&mut driver);
     assert_eq!(driver.core.store().digest(), digest);
@@ -563,7 +565,8 @@ fn unreachable_peer_is_retried_with_backoff_and_the_same_snapshot() {
     let new = member();
     let (disk, _) = follower(&new);
     let mut driver = driver(&disk, &new);
-    let (mut taken, mut tries) = (BTreeSet::new(), 0);
+    let mut taken = BTreeSet::new();
+    let mut tries = 0;
     for now_ms in (0..30_000).step_by(50) {
         driver.core.set_now_us(now_ms * 1000);
         driver.resume_transfers();
@@ -669,8 +672,10 @@ fn d05_snapshot_from_a_non_leader_is_rejected_and_changes_nothing() {
 fn d05_deposed_leader_offers_its_snapshot_with_its_old_term() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let ports = [1, listener.local_addr().unwrap().port(), 3];
-    let (leader, behind) = (member_at(ports, 0), member_at(ports, 1));
-    let (disk, clock) = (follower(&behind).0, Arc::new(SystemClock::new()));
+    let leader = member_at(ports, 0);
+    let behind = member_at(ports, 1);
+    let disk = follower(&behind).0;
+    let clock = Arc::new(SystemClock::new());
     let receiver = driver_with(&disk, &behind, clock, vec![Box::new(listener)]);
     let local = receiver.history.local.clone();
     receiver.transport.identify(Some(local));

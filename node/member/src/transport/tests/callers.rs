@@ -6,7 +6,8 @@ use quorate_support::wait;
 
 #[test]
 fn peer_with_an_outdated_url_is_dialed_at_the_address_it_calls_from() {
-    let (mut a, mut b) = (Peer::start(), Peer::start());
+    let mut a = Peer::start();
+    let mut b = Peer::start();
     a.identify(1, 7);
     b.identify(2, 7);
     // Nothing listens at this address, as if DNS still had the peer's old one.
@@ -21,7 +22,9 @@ fn peer_with_an_outdated_url_is_dialed_at_the_address_it_calls_from() {
 
 #[test]
 fn restarted_peer_replaces_old_connection() {
-    let (mut a, mut old, mut new) = (Peer::start(), Peer::start(), Peer::start());
+    let mut a = Peer::start();
+    let mut old = Peer::start();
+    let mut new = Peer::start();
     a.identify(1, 7);
     old.identify_as(2, 7, 20);
     a.dial(&old, 2);
@@ -47,7 +50,8 @@ fn restarted_peer_replaces_old_connection() {
 
 #[test]
 fn peer_that_restarts_during_a_handshake_is_redialed_at_its_new_address() {
-    let (mut a, mut new) = (Peer::start(), Peer::start());
+    let mut a = Peer::start();
+    let mut new = Peer::start();
     a.identify(1, 7);
     let old = std::net::TcpListener::bind(("127.0.0.9", new.address.port())).unwrap();
     let url = format!("http://{}", old.local_addr().unwrap());

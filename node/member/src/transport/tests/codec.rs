@@ -362,7 +362,8 @@ fn heard(hello: &Hello) -> Result<Option<Hello>, DecodeError> {
 #[test]
 fn too_many_or_too_long_peer_urls_are_rejected() {
     let most = vec!["u".repeat(URL_BYTES_MAX); URLS_MAX];
-    let (mut longer, mut more) = (most.clone(), most.clone());
+    let mut longer = most.clone();
+    let mut more = most.clone();
     longer[0].push('u');
     more.push(String::new());
     for (urls, is_allowed) in [(most, true), (longer, false), (more, false)] {

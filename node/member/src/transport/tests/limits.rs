@@ -21,7 +21,8 @@ fn is_timeout(read: &io::Result<usize>) -> bool {
 
 #[test]
 fn f14_idle_unidentified_connections_do_not_lock_out_a_peer() {
-    let (mut a, mut b) = (Peer::start(), Peer::start());
+    let mut a = Peer::start();
+    let mut b = Peer::start();
     b.identify(2, 7);
     // These exceed the connection limit, so the oldest are evicted for the latest.
     let strangers: Vec<TcpStream> = (0..CONNECTIONS_MAX + 10).map(|_| silent(&b)).collect();
@@ -82,11 +83,14 @@ fn f14_frame_that_arrives_too_slowly_closes_its_connection() {
 
 #[test]
 fn traffic_and_connections_are_counted_per_peer() {
-    let (mut a, mut b) = (Peer::start(), Peer::start());
+    let mut a = Peer::start();
+    let mut b = Peer::start();
     a.identify(1, 7);
     b.identify(2, 7);
-    let (of_a, of_b) = (&a.recorder.metrics.network, &b.recorder.metrics.network);
-    let (out, back) = (of_a.peer(1, 2), of_b.peer(2, 1));
+    let of_a = &a.recorder.metrics.network;
+    let of_b = &b.recorder.metrics.network;
+    let out = of_a.peer(1, 2);
+    let back = of_b.peer(2, 1);
     let mut frame = Vec::new();
     PeerMessage::Ping { sent_ns: 1 }.put(&mut frame);
     let bytes = frame.len() as u64;

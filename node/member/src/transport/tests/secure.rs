@@ -55,7 +55,8 @@ fn refusals(metrics: &Metrics, reason: &str) -> usize {
 #[test]
 fn messages_over_tls_arrive_intact_and_in_order() {
     let ca = TestCa::new("ca");
-    let (mut a, b) = (member(&ca, 1), member(&ca, 2));
+    let mut a = member(&ca, 1);
+    let b = member(&ca, 2);
     a.dial(&b, 2);
     a.send(2, &PeerMessage::Ping { sent_ns: 1 });
     b.recorder
@@ -88,7 +89,8 @@ fn messages_over_tls_arrive_intact_and_in_order() {
 #[test]
 fn message_that_fills_the_socket_arrives_when_the_tls_peer_resumes() {
     let ca = TestCa::new("ca");
-    let (mut a, b) = (member(&ca, 1), member(&ca, 2));
+    let mut a = member(&ca, 1);
+    let b = member(&ca, 2);
     a.dial(&b, 2);
     a.send(2, &PeerMessage::Ping { sent_ns: 1 });
     b.recorder
@@ -144,7 +146,8 @@ fn a_peer_without_tls_and_one_with_it_refuse_each_other() {
 #[test]
 fn tls_member_dials_a_plaintext_url_only_after_that_peer_has_connected() {
     let ca = TestCa::new("ca");
-    let (mut secure, mut plain) = (member(&ca, 1), Peer::start());
+    let mut secure = member(&ca, 1);
+    let mut plain = Peer::start();
     secure.dial(&plain, 2);
     let dialer = || secure.transport.route(2).unwrap().dialer;
     assert!(!dialer().allows_plaintext);
@@ -169,7 +172,8 @@ fn tls_member_dials_a_plaintext_url_only_after_that_peer_has_connected() {
 #[test]
 fn tls_member_dials_a_plaintext_peer_that_connected_first() {
     let ca = TestCa::new("ca");
-    let (mut secure, mut plain) = (member(&ca, 1), Peer::start());
+    let mut secure = member(&ca, 1);
+    let mut plain = Peer::start();
     plain.dialer.tls = Some(port(&ca.leaf("member", LOCAL), &ca).0);
     plain.identify(2, 7);
     plain.dial(&secure, 1);
@@ -184,7 +188,8 @@ fn tls_member_dials_a_plaintext_peer_that_connected_first() {
 
 #[test]
 fn both_ends_report_why_a_certificate_was_rejected() {
-    let (ca, foreign) = (TestCa::new("ca"), TestCa::new("foreign"));
+    let ca = TestCa::new("ca");
+    let foreign = TestCa::new("foreign");
     let (good, metrics) = port(&ca.leaf("good", LOCAL), &ca);
     let mut good_peer = Peer::start_with(Some(Arc::clone(&good)));
     good_peer.identify(2, 7);

@@ -28,7 +28,8 @@ fn call(peer: &Peer, hello: &Hello) -> HelloReply {
 
 #[test]
 fn members_verify_each_other_at_known_addresses_on_first_contact() {
-    let (mut a, mut b) = (wary(1), wary(2));
+    let mut a = wary(1);
+    let mut b = wary(2);
     a.dial(&b, 2);
     b.dial(&a, 1);
     a.send(2, &PeerMessage::Ping { sent_ns: 1 });
@@ -42,7 +43,9 @@ fn members_verify_each_other_at_known_addresses_on_first_contact() {
 
 #[test]
 fn impostor_is_rejected_learns_nothing_and_does_not_block_the_member() {
-    let (mut a, mut b, impostor) = (wary(1), wary(2), Peer::start());
+    let mut a = wary(1);
+    let mut b = wary(2);
+    let impostor = Peer::start();
     b.dial(&a, 1);
     let local = impostor.local(1, 1, 7, 99);
     let forged = Local {
@@ -71,7 +74,9 @@ fn impostor_is_rejected_learns_nothing_and_does_not_block_the_member() {
 
 #[test]
 fn c15_unknown_caller_is_admitted_once_a_known_member_lists_it() {
-    let (new, mut old, leader) = (wary(3), wary(2), wary(1));
+    let new = wary(3);
+    let mut old = wary(2);
+    let leader = wary(1);
     // `new` has just joined, and knows only the leader's URL. `old` has a link to the leader.
     let seeds = vec![leader.url()];
     let local = new.local(1, 3, 7, 3);

@@ -28,7 +28,8 @@ fn peers_agree_on_the_latest_protocol_that_both_speak() {
         (old(), new(), old()),
         (new(), pinned(), pinned()),
     ] {
-        let (mut a, b) = (member(1, caller), member(2, receiver));
+        let mut a = member(1, caller);
+        let b = member(2, receiver);
         a.dial(&b, 2);
         a.send(2, &PeerMessage::Ping { sent_ns: 1 });
         b.recorder

@@ -65,7 +65,8 @@ fn a_paused_compactor_reports_its_work_and_writes_nothing() {
 
 #[test]
 fn compaction_syncs_a_segment_in_small_steps_but_the_flusher_does_not() {
-    let (disk, segment_bytes) = (SimDisk::new(0), 16 << 20);
+    let disk = SimDisk::new(0);
+    let segment_bytes = 16 << 20;
     let mut machine = Machine::open_with(
         &disk,
         Options {
@@ -245,11 +246,13 @@ fn reads_succeed_while_segments_are_rewritten() {
     let mut machine = Machine::open_with(&SimDisk::new(0), options).unwrap();
     let location = machine.put("constant", &[5; 70]);
     machine.mark();
-    let (reader, stop) = (machine.log.reader(), Arc::new(AtomicBool::new(false)));
+    let reader = machine.log.reader();
+    let stop = Arc::new(AtomicBool::new(false));
     let reads = Arc::new(AtomicU64::new(0));
     let pin = reader.pin();
     let reading = {
-        let (stop, reads) = (Arc::clone(&stop), Arc::clone(&reads));
+        let stop = Arc::clone(&stop);
+        let reads = Arc::clone(&reads);
         std::thread::spawn(move || {
             while !stop.load(Ordering::Relaxed) {
                 assert_eq!(pin.read(location).unwrap().value(), &[5; 70][..]);

@@ -64,7 +64,9 @@ fn check(disk: &SimDisk, states: &States, synced: u64, what: &str) {
 
 #[test]
 fn f07_f09_n10_crash_at_any_write_recovers_to_a_batch_boundary() {
-    let (whole, mut states, mut synced) = (SimDisk::new(0), States::new(), 0);
+    let whole = SimDisk::new(0);
+    let mut states = States::new();
+    let mut synced = 0;
     work(&whole, &mut states, &mut synced).unwrap();
     for stop in 0..whole.operations() {
         let disk = SimDisk::new(0);
@@ -83,7 +85,9 @@ fn f07_f09_n10_crash_at_any_write_recovers_to_a_batch_boundary() {
 
 #[test]
 fn f09_n10_crash_during_recovery_loses_no_synced_data() {
-    let (whole, mut states, mut synced) = (SimDisk::new(0), States::new(), 0);
+    let whole = SimDisk::new(0);
+    let mut states = States::new();
+    let mut synced = 0;
     work(&whole, &mut states, &mut synced).unwrap();
     for stop in (0..whole.operations()).step_by(3) {
         let disk = SimDisk::new(0);
@@ -109,7 +113,9 @@ fn f09_n10_crash_during_recovery_loses_no_synced_data() {
 
 #[test]
 fn log_accepts_writes_after_any_crash() {
-    let (whole, mut states, mut synced) = (SimDisk::new(0), States::new(), 0);
+    let whole = SimDisk::new(0);
+    let mut states = States::new();
+    let mut synced = 0;
     work(&whole, &mut states, &mut synced).unwrap();
     for stop in (0..whole.operations()).step_by(5) {
         let disk = SimDisk::new(0);

@@ -81,7 +81,9 @@ fn f10_n08_a_flipped_bit_anywhere_is_found_or_harmless() {
     let mark = machine.applied;
     let expected = (machine.index.plain(), mark);
     drop(machine);
-    let (mut found, mut harmless, stride) = (0, 0, quorate_support::effort::choose(5, 1));
+    let mut found = 0;
+    let mut harmless = 0;
+    let stride = quorate_support::effort::choose(5, 1);
     for path in files(&disk) {
         for offset in (0..disk.bytes(&path).len()).step_by(stride) {
             let damaged = disk.fork(0);
@@ -151,7 +153,8 @@ fn with_unsynced_tail() -> (SimDisk, (Plain, u64), u64) {
 fn f05_flipped_bit_in_unsynced_data_truncates_the_log() {
     let (disk, expected, synced) = with_unsynced_tail();
     let path = "log/00000001.rev";
-    let (mut cut, mut refused) = (0, 0);
+    let mut cut = 0;
+    let mut refused = 0;
     for offset in 0..disk.bytes(path).len() {
         let damaged = disk.fork(0);
         damaged.flip(path, offset, 3);
@@ -249,14 +252,16 @@ fn f11_misdirected_write_is_detected() {
     let mark = machine.applied;
     let expected = (machine.index.plain(), mark);
     drop(machine);
-    let (first, second) = ("log/00000001.rev", "log/00000002.rev");
+    let first = "log/00000001.rev";
+    let second = "log/00000002.rev";
     let one = disk.bytes(first);
     let mut other = disk.bytes(second);
     other[64..200].copy_from_slice(&one[64..200]);
     let damaged = disk.fork(0);
     damaged.overwrite(second, other);
     assert!(check(&damaged, &expected, mark, "records of another segment").is_some());
-    let (of_one, of_other) = (disk.bytes(first), disk.bytes(second));
+    let of_one = disk.bytes(first);
+    let of_other = disk.bytes(second);
     let swapped = disk.fork(0);
     swapped.overwrite(first, of_other);
     swapped.overwrite(second, of_one);

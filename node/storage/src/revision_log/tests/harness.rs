@@ -222,7 +222,8 @@ impl Machine {
             main: self.revision,
             sub: 0,
         };
-        let (key, version) = (key.as_bytes(), 1);
+        let key = key.as_bytes();
+        let version = 1;
         let create = self.revision;
         let lease = -3;
         let record = Record::Put {
@@ -263,7 +264,8 @@ impl Machine {
             main: self.revision,
             sub: 0,
         };
-        let (start, end) = (start.as_bytes(), end.as_bytes());
+        let start = start.as_bytes();
+        let end = end.as_bytes();
         let location = self.log.append(&Record::DeleteRange {
             start,
             end,
@@ -356,7 +358,8 @@ impl Machine {
 
     /// Asserts that every value read from the log matches the one in the in-memory index.
     pub fn check_values(&self) {
-        let (mut locations, mut values) = (Vec::new(), Vec::new());
+        let mut locations = Vec::new();
+        let mut values = Vec::new();
         for (key, versions) in &self.index.keys {
             for (rev, (value, location)) in versions {
                 if *location == Location::SHARED {

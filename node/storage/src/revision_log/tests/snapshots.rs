@@ -65,7 +65,8 @@ fn send_missing(receiver: &mut SnapshotReceiver, snapshot: &Snapshot) {
 
 #[test]
 fn installed_snapshot_replaces_the_data_applied_state_and_metadata() {
-    let (source, target) = (SimDisk::new(0), SimDisk::new(0));
+    let source = SimDisk::new(0);
+    let target = SimDisk::new(0);
     let (machine, snapshot) = large(&source);
     drop(filled(&target));
     let mut receiver = begin(&target, &snapshot);
@@ -93,7 +94,8 @@ fn installed_snapshot_replaces_the_data_applied_state_and_metadata() {
 fn snapshot_contains_only_durable_records() {
     let disk = SimDisk::new(0);
     let mut machine = filled(&disk);
-    let (expected, synced) = (machine.index.plain(), machine.log.synced());
+    let expected = machine.index.plain();
+    let synced = machine.log.synced();
     machine.put("later", b"1");
     machine.mark();
     let snapshot = machine.log.snapshotter().take(|_| Vec::new()).unwrap();
@@ -107,7 +109,8 @@ fn snapshot_contains_only_durable_records() {
 
 #[test]
 fn d09_snapshot_receiver_accepts_duplicate_and_reordered_chunks() {
-    let (source, target) = (SimDisk::new(0), SimDisk::new(0));
+    let source = SimDisk::new(0);
+    let target = SimDisk::new(0);
     let (machine, snapshot) = large(&source);
     let mut receiver = begin(&target, &snapshot);
     let mut numbers: Vec<u32> = (0..snapshot.chunk_count()).rev().collect();
@@ -127,7 +130,8 @@ fn d09_snapshot_receiver_accepts_duplicate_and_reordered_chunks() {
 
 #[test]
 fn d09_invalid_snapshot_chunk_is_rejected_with_its_number_in_the_error() {
-    let (source, target) = (SimDisk::new(0), SimDisk::new(0));
+    let source = SimDisk::new(0);
+    let target = SimDisk::new(0);
     let (_machine, snapshot) = large(&source);
     let mut receiver = begin(&target, &snapshot);
     let mut refuse = |number: u32, wire: &[u8]| {
@@ -156,7 +160,8 @@ fn d09_invalid_snapshot_chunk_is_rejected_with_its_number_in_the_error() {
 
 #[test]
 fn d05_a_chunk_of_another_transfer_is_refused() {
-    let (source, target) = (SimDisk::new(0), SimDisk::new(0));
+    let source = SimDisk::new(0);
+    let target = SimDisk::new(0);
     let (_machine, snapshot) = large(&source);
     let mut receiver = begin(&target, &snapshot);
     let other = SnapshotId(snapshot.id().0 ^ 1);
@@ -166,7 +171,8 @@ fn d05_a_chunk_of_another_transfer_is_refused() {
 
 #[test]
 fn d09_transfer_resumes_after_a_restart_with_surviving_chunks() {
-    let (source, target) = (SimDisk::new(0), SimDisk::new(0));
+    let source = SimDisk::new(0);
+    let target = SimDisk::new(0);
     let (machine, snapshot) = large(&source);
     let mut receiver = begin(&target, &snapshot);
     send(&mut receiver, &snapshot, &[0, 3, 5]);
@@ -202,7 +208,8 @@ fn d09_transfer_resumes_after_a_restart_with_surviving_chunks() {
 
 #[test]
 fn snapshot_receiver_syncs_chunks_as_they_arrive() {
-    let (source, target) = (SimDisk::new(0), SimDisk::new(0));
+    let source = SimDisk::new(0);
+    let target = SimDisk::new(0);
     let (_machine, snapshot) = huge(&source);
     let mut receiver = begin(&target, &snapshot);
     for number in 0..snapshot.chunk_count() {
@@ -217,7 +224,8 @@ fn snapshot_receiver_syncs_chunks_as_they_arrive() {
 
 #[test]
 fn failed_sync_discards_all_received_snapshot_chunks() {
-    let (source, target) = (SimDisk::new(0), SimDisk::new(0));
+    let source = SimDisk::new(0);
+    let target = SimDisk::new(0);
     let (_machine, snapshot) = huge(&source);
     let mut receiver = begin(&target, &snapshot);
     send(&mut receiver, &snapshot, &[0]);
@@ -236,7 +244,8 @@ fn failed_sync_discards_all_received_snapshot_chunks() {
 
 #[test]
 fn interrupted_transfer_resumes_with_a_later_snapshot() {
-    let (source, target) = (SimDisk::new(0), SimDisk::new(0));
+    let source = SimDisk::new(0);
+    let target = SimDisk::new(0);
     let (mut machine, first) = large(&source);
     let mut receiver = begin(&target, &first);
     let half = first.chunk_count() / 2;
@@ -273,7 +282,8 @@ fn interrupted_transfer_resumes_with_a_later_snapshot() {
 
 #[test]
 fn snapshot_verification_reports_progress_per_chunk_and_can_be_aborted() {
-    let (source, target) = (SimDisk::new(0), SimDisk::new(0));
+    let source = SimDisk::new(0);
+    let target = SimDisk::new(0);
     let (_machine, snapshot) = large(&source);
     let mut receiver = begin(&target, &snapshot);
     send_missing(&mut receiver, &snapshot);
@@ -292,7 +302,8 @@ fn snapshot_verification_reports_progress_per_chunk_and_can_be_aborted() {
 
 #[test]
 fn an_incomplete_snapshot_is_not_installed() {
-    let (source, target) = (SimDisk::new(0), SimDisk::new(0));
+    let source = SimDisk::new(0);
+    let target = SimDisk::new(0);
     let (_machine, snapshot) = large(&source);
     let old = filled(&target).index.plain();
     let mut receiver = begin(&target, &snapshot);
@@ -307,7 +318,8 @@ fn an_incomplete_snapshot_is_not_installed() {
 
 #[test]
 fn d03_d08_crash_during_install_leaves_the_old_or_new_state() {
-    let (source, target) = (SimDisk::new(0), SimDisk::new(0));
+    let source = SimDisk::new(0);
+    let target = SimDisk::new(0);
     let machine = filled(&source);
     let snapshot = machine
         .log
@@ -328,7 +340,8 @@ fn d03_d08_crash_during_install_leaves_the_old_or_new_state() {
         }
         receiver.install(&small())
     };
-    let (mut kept, mut replaced) = (0, 0);
+    let mut kept = 0;
+    let mut replaced = 0;
     for stop in 0.. {
         let disk = target.fork(0);
         disk.stop_after(stop);
@@ -374,7 +387,8 @@ fn d03_d08_crash_during_install_leaves_the_old_or_new_state() {
 
 #[test]
 fn a_damaged_log_is_rebuilt_by_a_snapshot() {
-    let (source, target) = (SimDisk::new(0), SimDisk::new(0));
+    let source = SimDisk::new(0);
+    let target = SimDisk::new(0);
     let (machine, snapshot) = large(&source);
     drop(filled(&target));
     target.flip("log/MANIFEST", 20, 0);
@@ -390,7 +404,8 @@ fn a_damaged_log_is_rebuilt_by_a_snapshot() {
 
 #[test]
 fn snapshot_transfer_skips_segments_that_the_receiver_already_has() {
-    let (source, target) = (SimDisk::new(0), SimDisk::new(0));
+    let source = SimDisk::new(0);
+    let target = SimDisk::new(0);
     let (mut machine, snapshot) = large(&source);
     let mut receiver = begin(&target, &snapshot);
     send_missing(&mut receiver, &snapshot);
@@ -416,7 +431,8 @@ fn snapshot_transfer_skips_segments_that_the_receiver_already_has() {
 
 #[test]
 fn later_snapshot_skips_segments_verified_for_an_earlier_snapshot() {
-    let (source, target) = (SimDisk::new(0), SimDisk::new(0));
+    let source = SimDisk::new(0);
+    let target = SimDisk::new(0);
     let (mut machine, snapshot) = large(&source);
     let mut receiver = begin(&target, &snapshot);
     send_missing(&mut receiver, &snapshot);
@@ -429,7 +445,8 @@ fn later_snapshot_skips_segments_verified_for_an_earlier_snapshot() {
     let snapshot = machine.log.snapshotter().take(|_| Vec::new()).unwrap();
     // Runs a transfer, and returns how many chunks were fetched and how many were read back.
     let transfer = |earlier, disk: SimDisk| {
-        let (manifest, mut read) = (snapshot.manifest(), 0);
+        let manifest = snapshot.manifest();
+        let mut read = 0;
         let count = &mut || {
             read += 1;
             Ok(())
@@ -509,7 +526,8 @@ fn f10_snapshot_data_corrupted_on_the_sender_is_never_installed() {
 
 #[test]
 fn f14_malformed_snapshot_manifest_is_rejected() {
-    let (source, target) = (SimDisk::new(0), SimDisk::new(0));
+    let source = SimDisk::new(0);
+    let target = SimDisk::new(0);
     let snapshot = filled(&source)
         .log
         .snapshotter()

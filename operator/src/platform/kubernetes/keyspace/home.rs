@@ -31,13 +31,15 @@ pub(super) struct Connected {
 
 impl Keyspaces {
     pub(super) fn platform(&self, cluster: &str) -> Kubernetes {
-        let (client, domain) = (self.client.clone(), self.domain.clone());
+        let client = self.client.clone();
+        let domain = self.domain.clone();
         Kubernetes::new(client, &self.namespace, cluster, domain, self.settings)
     }
 
     /// Returns whether any member of a cluster has a pod.
     pub(super) async fn has_pods(&self, cluster: &str) -> Result<bool, Error> {
-        let (pods, params) = (self.platform(cluster).pods(), ListParams::default());
+        let pods = self.platform(cluster).pods();
+        let params = ListParams::default();
         let params = params.labels(&format!("{LABEL_CLUSTER}={cluster}"));
         let pods = call("the pods cannot be listed", pods.list(&params)).await?;
         let is_member = |name: String| {
@@ -124,7 +126,8 @@ async fn ready_addresses(
     names: &Names,
     selector: &BTreeMap<String, String>,
 ) -> Result<BTreeMap<Slot, String>, Error> {
-    let (pods, params) = (platform.pods(), ListParams::default());
+    let pods = platform.pods();
+    let params = ListParams::default();
     let params = params.labels(&selector_text(selector));
     let pods = call("the pods cannot be listed", pods.list(&params)).await?;
     let ready = pods.into_iter().filter(lives::is_ready);

@@ -58,7 +58,8 @@ impl Host for Reading<'_> {
         let own = keyspace.name_any();
         let names = self.keyspaces.clusters_to_read(keyspace).await?;
         let read = join_all(names.iter().map(|it| self.keyspaces.read_home(&own, it))).await;
-        let (mut observed, mut clusters) = (Observed::default(), BTreeMap::new());
+        let mut observed = Observed::default();
+        let mut clusters = BTreeMap::new();
         for (name, (home, connected)) in names.into_iter().zip(read) {
             clusters.extend(connected.map(|it| (name.clone(), it)));
             observed.homes.insert(name, home);
@@ -106,7 +107,9 @@ impl Host for Reading<'_> {
         let mut updated = keyspace.clone();
         updated.status = Some(status.clone());
         updated.metadata.managed_fields = None;
-        let (api, name, params) = (self.keyspaces.api(), keyspace.name_any(), post());
+        let api = self.keyspaces.api();
+        let name = keyspace.name_any();
+        let params = post();
         let write = api.replace_status(&name, &params, &updated);
         *keyspace = call("the status cannot be written", write).await?;
         Ok(())

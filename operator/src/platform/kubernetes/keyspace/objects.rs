@@ -99,7 +99,8 @@ impl Keyspaces {
         let is_unreadable = |name| matches!(observed.homes.get(name), Some(Home::Unreadable(_)));
         if !pool.is_empty() && !{ used }.any(is_unreadable) {
             let stored = stored.filter(|it| render::owns(keyspace, &it.metadata));
-            let (holder, now_s) = (client_name(keyspace), self.clock.now().0 / 1000);
+            let holder = client_name(keyspace);
+            let now_s = self.clock.now().0 / 1000;
             let wanted = TenantCredentials::wanted(&pool, &holder, stored.as_ref(), now_s);
             match wanted.map_err(|error| Error::Refused(error.to_string()))? {
                 Some(wanted) => {
@@ -158,7 +159,8 @@ impl Keyspaces {
             return delete(&api, &wanted.name, uid, DeleteParams::background()).await;
         };
         let params = PatchParams::apply(FIELD_MANAGER).force();
-        let (params, change) = (params.validation_strict(), Patch::Apply(body));
+        let params = params.validation_strict();
+        let change = Patch::Apply(body);
         let write = api.patch(&wanted.name, &params, &change);
         call(&format!("{id} cannot be applied"), write).await?;
         Ok(())

@@ -90,7 +90,8 @@ mod tests {
 
     #[test]
     fn keyspace_moves_start_in_order_and_are_requeued_after_the_time_limit() {
-        let (turns, name) = (Turns::default(), |it: &str| (String::new(), it.to_owned()));
+        let turns = Turns::default();
+        let name = |it: &str| (String::new(), it.to_owned());
         let take = |keyspace, ms| turns.take(&name(keyspace), UnixMs(ms));
         assert_eq!(
             ["a", "b", "c", "d", "a"].map(|it| take(it, 0)),

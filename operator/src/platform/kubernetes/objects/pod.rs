@@ -32,7 +32,8 @@ const USER: i64 = 65_532;
 const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 
 pub(super) fn template(inputs: &Inputs) -> PodTemplateSpec {
-    let (names, spec) = (inputs.names, inputs.spec);
+    let names = inputs.names;
+    let spec = inputs.spec;
     let mut labels = spec.pod_metadata.labels.clone();
     labels.extend(names.labels());
     labels.insert(LABEL_EPOCH.to_owned(), inputs.epoch.to_string());
@@ -68,7 +69,8 @@ pub(super) fn template(inputs: &Inputs) -> PodTemplateSpec {
 
 /// Returns the pod spec fields that member pods and backup verification pods share.
 pub(super) fn common_spec(inputs: &Inputs) -> PodSpec {
-    let (spec, scheduling) = (inputs.spec, &inputs.spec.scheduling);
+    let spec = inputs.spec;
+    let scheduling = &inputs.spec.scheduling;
     let secrets = spec.image.pull_secrets.iter();
     let secrets = secrets.map(|secret| LocalObjectReference {
         name: secret.name.clone(),

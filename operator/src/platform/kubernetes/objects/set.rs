@@ -127,7 +127,8 @@ fn inputs_digest(inputs: &Inputs) -> Result<String, String> {
             _ => true,
         });
     }
-    let (epoch, restarted_at) = (inputs.epoch, inputs.restarted_at);
+    let epoch = inputs.epoch;
+    let restarted_at = inputs.restarted_at;
     Ok(digest(
         &json!({"spec": spec, "epoch": epoch, "restartedAt": restarted_at}),
     ))

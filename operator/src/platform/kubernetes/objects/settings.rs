@@ -33,7 +33,8 @@ pub fn id(inputs: &Inputs) -> String {
 }
 
 pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
-    let (names, name) = (inputs.names, name(inputs));
+    let names = inputs.names;
+    let name = name(inputs);
     let settings = file(inputs.spec, inputs.quota_bytes);
     let mut data = BTreeMap::from([(SETTINGS_FILE.to_owned(), settings)]);
     if let Some(live) = inputs.account {

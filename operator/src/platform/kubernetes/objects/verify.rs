@@ -24,7 +24,8 @@ const DEADLINE_S: i64 = 12 * 3_600;
 /// `timeline` names this cluster's history in the archive, so that no other cluster's is verified.
 /// It is `None`, and the CronJob is suspended, until the first full backup is complete.
 pub fn render(inputs: &Inputs, timeline: Option<&str>) -> Result<[Object; 2], String> {
-    let (name, spec) = (inputs.names.verify(), inputs.spec);
+    let name = inputs.names.verify();
+    let spec = inputs.spec;
     let Some((archive, schedule)) = spec.archive().zip(spec.verify_schedule()) else {
         return Ok([
             absent::<NetworkPolicy>(name.clone()),
@@ -55,7 +56,8 @@ fn network_policy(inputs: &Inputs, archive: Archive) -> NetworkPolicy {
 }
 
 fn cron_job(inputs: &Inputs, pod: PodSpec, schedule: &str, is_suspended: bool) -> CronJob {
-    let (names, spec) = (inputs.names, inputs.spec);
+    let names = inputs.names;
+    let spec = inputs.spec;
     let mut labels = spec.pod_metadata.labels.clone();
     labels.extend(names.labels());
     labels.extend(names.verify_selector());

@@ -65,7 +65,8 @@ impl Kubernetes {
         of: Use,
         step: &Step,
     ) -> Result<(), Error> {
-        let (cluster, live) = (&observation.cluster, &observation.live);
+        let cluster = &observation.cluster;
+        let live = &observation.live;
         let now_s = live.now_s;
         let secrets = live.secrets.as_ref();
         let kept = secrets.and_then(|secrets| secrets.managed.get(&of));
@@ -139,7 +140,8 @@ impl Kubernetes {
         kept: &Managed,
         leaf_life_s: i64,
     ) -> Result<Issued, Error> {
-        let (names, now_s) = (&observation.live.names, observation.live.now_s);
+        let names = &observation.live.names;
+        let now_s = observation.live.now_s;
         let life_s = leaf_life_s.saturating_mul(AUTHORITY_LEAVES);
         if let Some(shared) = &kept.shared {
             // Without passwords, auth stays off and any tenant of the shared CA could connect.

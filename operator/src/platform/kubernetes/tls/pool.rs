@@ -78,7 +78,8 @@ impl Kubernetes {
         let Some((name, _)) = first_word.and_then(|it| it.rsplit_once('.')) else {
             return Ok(None);
         };
-        let (name, secret) = (name.to_owned(), self.read_secret(name).await?);
+        let secret = self.read_secret(name).await?;
+        let name = name.to_owned();
         let is_other = name != names.cluster && annotation(secret.as_ref(), SHARED).is_some();
         let shared = Shared { name, secret };
         Ok((is_other || shared.holds(Some(authority))).then_some(shared.name))
@@ -93,7 +94,8 @@ impl Kubernetes {
         now_s: i64,
         life_s: i64,
     ) -> Result<Issued, Error> {
-        let (name, live) = (&shared.name, shared.secret.as_ref());
+        let name = &shared.name;
+        let live = shared.secret.as_ref();
         if live.is_some() && annotation(live, SHARED).is_none() {
             return Err(Error::Refused(format!(
                 "Secret {name} exists and is not a shared CA of the operator. Set \
@@ -122,7 +124,9 @@ impl Kubernetes {
             (CURRENT.1, &authority.key_pem),
         ];
         let data = entries.map(|(key, pem)| (key.to_owned(), ByteString(pem.clone().into_bytes())));
-        let (name, data, secrets) = (&shared.name, BTreeMap::from(data), self.secrets());
+        let name = &shared.name;
+        let data = BTreeMap::from(data);
+        let secrets = self.secrets();
         let doing = format!("Secret {name} cannot be written");
         if let Some(live) = &shared.secret {
             let metadata = json!({

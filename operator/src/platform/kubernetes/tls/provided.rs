@@ -145,7 +145,8 @@ fn in_time(leaf: &ProvidedLeaf, now_s: i64) -> Result<(), HandshakeFailure> {
         return Err(HandshakeFailure::new(Reason::Expired, text));
     }
     if now_s < leaf.not_before_s {
-        let (from, now) = (utc(leaf.not_before_s), utc(now_s));
+        let from = utc(leaf.not_before_s);
+        let now = utc(now_s);
         let text = format!(
             "it is not valid before {from}, and the operator's time is {now}: \
                 synchronize the clocks with NTP"

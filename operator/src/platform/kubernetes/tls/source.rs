@@ -146,7 +146,8 @@ impl Kubernetes {
         (set, pods, nodes): There<'_>,
         now_s: i64,
     ) -> Option<(Source, Problem)> {
-        let (set, pods) = (set?.as_ref(), pods.known()?);
+        let set = set?.as_ref();
+        let pods = pods.known()?;
         let wanted = Source::wanted(names, spec, Use::Peer);
         let (count, template) = coming(set);
         let mut sources: BTreeMap<Slot, Source> = (0..count)

@@ -155,7 +155,8 @@ impl Kubernetes {
         let reads = wanted.into_iter().map(|name| self.read_own(names, name));
         let found: Result<Vec<_>, Error> = join_all(reads).await.into_iter().collect();
         let mut found = found?.into_iter();
-        let (authority, leaf) = (found.next().flatten(), found.next().flatten());
+        let authority = found.next().flatten();
+        let leaf = found.next().flatten();
         Managed::new(authority, leaf, found.next().flatten())
     }
 

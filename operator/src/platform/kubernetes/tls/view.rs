@@ -56,7 +56,8 @@ pub(in super::super) fn view(secrets: &Secrets, around: &Around) -> BTreeMap<Use
     }
     for (of, delivered) in &secrets.provided {
         let members = reports(&[of.label()], *of, "", around);
-        let (names, spec) = (around.names, around.spec);
+        let names = around.names;
+        let spec = around.spec;
         let provided = provided::check(delivered, *of, names, spec, around.now_s, members);
         uses.entry(*of).or_default().provided = Some(provided);
     }
@@ -158,7 +159,8 @@ fn request(kept: &Managed, asked: Option<&Asked>) -> Option<Request> {
     if shared.is_some_and(|it| !it.holds(kept.current.as_ref())) {
         return Some(Request::Authority);
     }
-    let (leaf, authority) = (kept.leaf_secret.as_ref(), kept.authority_secret.as_ref());
+    let leaf = kept.leaf_secret.as_ref();
+    let authority = kept.authority_secret.as_ref();
     asked?.pending(annotation(leaf, TOKEN), annotation(authority, TOKEN))
 }
 

@@ -122,7 +122,8 @@ mod tests {
     fn portable_process_lookup_finds_a_process_until_it_exits() {
         let mut guard = cat("two words");
         wait_for_argument(&guard, "two words");
-        let (id, pid) = (guard.0.id(), Pid::from_child(&guard.0));
+        let id = guard.0.id();
+        let pid = Pid::from_child(&guard.0);
         let line = ["cat", "-", "two words"].map(OsString::from).to_vec();
         assert!(portable::command_lines().contains(&(id, line)));
         assert_eq!(portable::boot_id(), "");

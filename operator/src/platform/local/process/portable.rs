@@ -7,7 +7,8 @@ use sysinfo::{ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, Upda
 
 /// Returns the start time of a process that is running, in seconds since 1970.
 pub fn start_time(pid: u32) -> Option<u64> {
-    let (pid, mut system) = (sysinfo::Pid::from_u32(pid), System::new().ok()?);
+    let pid = sysinfo::Pid::from_u32(pid);
+    let mut system = System::new().ok()?;
     let only = ProcessesToUpdate::Some(&[pid]);
     system.refresh_processes_specifics(only, true, ProcessRefreshKind::nothing());
     let process = system.process(pid)?;

@@ -66,7 +66,8 @@ impl SimDisk {
     /// returns `count_max` random ones.
     pub fn crash_states(&self, count_max: u64) -> impl Iterator<Item = Self> {
         let counted = |number| {
-            let (disk, mut choices) = (self.fork(number), Choices::Counted { number, states: 1 });
+            let disk = self.fork(number);
+            let mut choices = Choices::Counted { number, states: 1 };
             disk.lock().crash(&mut choices);
             (disk, choices)
         };
@@ -88,7 +89,8 @@ impl SimDisk {
 
 impl Inode {
     fn crash(&mut self, choices: &mut Choices) {
-        let (old, new) = (self.durable.len(), self.pending.len());
+        let old = self.durable.len();
+        let new = self.pending.len();
         // The file length is metadata, so it can become durable without the data, and vice versa.
         let length = if old != new && choices.below(2) == 0 {
             new
@@ -98,7 +100,8 @@ impl Inode {
         resize_zeroed(&mut self.durable, old.max(new));
         for sector in std::mem::take(&mut self.dirty) {
             let range = sector_range(sector, new);
-            let (durable, pending) = (&mut self.durable[range.clone()], &self.pending[range]);
+            let durable = &mut self.durable[range.clone()];
+            let pending = &self.pending[range];
             let kept = choices.bytes_kept(durable, pending);
             durable[..kept].copy_from_slice(&pending[..kept]);
         }
