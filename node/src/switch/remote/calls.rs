@@ -9,6 +9,8 @@ use quorate_api::client::{self as api, Client, Connection, Error, Kind};
 use quorate_api::etcdserverpb::alarm_request::AlarmAction;
 use quorate_api::{etcdserverpb as pb, mvccpb};
 use quorate_backup::restore::Destination;
+use quorate_base::env::Network as _;
+use quorate_base::env::real::RealNetwork;
 use quorate_base::env::threads::offload_bulk;
 use quorate_kv::switch::AccessRules;
 use quorate_kv::{Alarm, AlarmKind, KeyValue, LeaseId, RangeRequest, Revision};
@@ -68,12 +70,14 @@ async fn listens(url: &str) -> bool {
     let Ok(endpoint) = api::Endpoint::parse(url) else {
         return false;
     };
-    let connect =
-        tokio::net::TcpStream::connect((endpoint.host(), endpoint.port().unwrap_or_default()));
-    matches!(
-        tokio::time::timeout(CONNECT_TIMEOUT, connect).await,
-        Ok(Ok(_))
-    )
+    let connect = move || {
+        let url = endpoint.url();
+        let addresses = RealNetwork.resolve(url.split_once("://")?.1).ok()?;
+        addresses
+            .into_iter()
+            .find_map(|to| RealNetwork.connect(to, CONNECT_TIMEOUT).ok())
+    };
+    offload_bulk(connect).await.flatten().is_some()
 }
 
 fn key_value(kv: mvccpb::KeyValue) -> KeyValue {
