@@ -6121,7 +6121,9 @@ spec:
                     type: integer
                   stage:
                     default: ""
-                    description: "`Pending`, or a stage of `quorate switch status`. This cluster serves in `Active` and `Done`."
+                    description: |-
+                      `Pending`, or a stage of `quorate switch status`. This cluster serves in `Active` and
+                      `Done`.
                     maxLength: 32
                     type: string
                   updateTime:
