@@ -161,7 +161,7 @@ pub enum Command {
     Snapshot(backup::snapshot::SnapshotArgs),
     /// Copy a running etcd cluster into this cluster.
     Migrate(transfer::migrate::MigrateArgs),
-    /// Take over from a running etcd cluster, with a pause of about a second.
+    /// Take over the clients of a running etcd cluster.
     Switch(cluster::switch::SwitchArgs),
     /// Wait until an HTTP health endpoint reports success.
     Probe(cluster::probe::ProbeArgs),
