@@ -42,6 +42,8 @@ const COMMANDS: &[(&str, &str)] = &[
     ("quorate snapshot save s.db; quorate snapshot status s.db -o json", r#""keys":2"#),
     ("quorate migrate --from $QUORATE_ENDPOINTS --endpoints $EMPTY --finish
       quorate get app/b --endpoints $EMPTY", "app/b 4"),
+    // This error comes from a member that responds. `cargo xtask switch` tries real admin ports.
+    ("quorate switch status --admin $QUORATE_ENDPOINTS 2>&1 | cat", "not the admin port"),
     ("quorate backup wait; quorate backup status", "OK"),
     ("quorate member list -o simple", "m2"),
     ("quorate move-leader m1; quorate move-leader m2", "leadership moved"),
