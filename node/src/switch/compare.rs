@@ -8,7 +8,9 @@ use quorate_base::env::threads::offload_bulk;
 use quorate_kv::switch::{Step, Switch, SwitchOp};
 use quorate_kv::{self as kv, Interval, KeyValue, Pairs, RangeRequest, Revision};
 use quorate_member::RequestError;
+use std::collections::BTreeSet;
 use std::mem::take;
+use std::time::Duration;
 
 const FIRST_KEY: Bytes = Bytes::from_static(b"\0");
 /// The size of a page with values, and the length of a page without them.
@@ -16,6 +18,7 @@ const PAGE_BYTES: usize = 1 << 20;
 const PAGE_KEYS: usize = 2000;
 /// The number of values that a repair requests at a time.
 const CONCURRENT_READS: usize = 16;
+const EVENTS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns a key for a message.
 pub(super) fn shown(key: &[u8]) -> String {
@@ -42,6 +45,48 @@ fn first_difference<'a>(ours: &'a [KeyValue], theirs: &'a [KeyValue]) -> Option<
         .chain(theirs.get(equal))
         .map(|kv| &kv.key)
         .min()
+}
+
+/// A change that repairs a gap.
+#[derive(Debug)]
+enum Repair {
+    /// It comes from a scan, so a put lacks its value.
+    Scanned(KeyValue),
+    Complete(KeyValue),
+}
+
+/// Orders the changes of a repair. A watch can start at `end`, so that revision must have exactly
+/// etcd's `events`. Other deletions go into the revision before it, which no client can read. So
+/// does a put of each key that `events` deletes, because the copy may never have had that key.
+fn plan_repair(
+    scanned: Vec<KeyValue>,
+    events: Vec<KeyValue>,
+    after: Revision,
+    end: Revision,
+) -> Vec<Repair> {
+    let hidden = Some(Revision(end.0 - 1)).filter(|hidden| *hidden > after);
+    let known = BTreeSet::from_iter(events.iter().map(|event| event.key.clone()));
+    let mut plan = Vec::new();
+    for mut kv in scanned.into_iter().filter(|kv| !known.contains(&kv.key)) {
+        if kv.version == 0 {
+            kv.mod_revision = hidden.unwrap_or(end);
+        }
+        plan.push(Repair::Scanned(kv));
+    }
+    for event in events {
+        if let Some(hidden) = hidden.filter(|_| event.version == 0) {
+            plan.push(Repair::Complete(KeyValue {
+                key: event.key.clone(),
+                create_revision: hidden,
+                mod_revision: hidden,
+                version: 1,
+                ..KeyValue::default()
+            }));
+        }
+        plan.push(Repair::Complete(event));
+    }
+    plan.sort_by_key(|(Repair::Scanned(kv) | Repair::Complete(kv))| kv.mod_revision);
+    plan
 }
 
 async fn read_locally<T: Send + 'static>(
@@ -104,7 +149,8 @@ impl Switcher {
         end: Revision,
     ) -> Result<(), Fault> {
         let changed = self.changed_keys(url, after, end).await?;
-        let reads = stream::iter(changed).map(|kv| self.with_value(url, kv, end));
+        let plan = plan_repair(changed, self.events_at(url, end).await?, after, end);
+        let reads = stream::iter(plan).map(|change| self.with_value(url, change, end));
         let mut reads = reads.buffered(CONCURRENT_READS);
         let mut changes: Vec<KeyValue> = Vec::new();
         let mut batch_bytes = 0;
@@ -132,8 +178,22 @@ impl Switcher {
         .await
     }
 
-    /// Lists the changes between two revisions in order, without values. When a key was deleted is
-    /// no longer known, so its deletion is placed at `end`.
+    /// Returns the events that etcd still has of its compacted revision.
+    async fn events_at(&self, url: &str, revision: Revision) -> Result<Vec<KeyValue>, Fault> {
+        let is_last = self.etcd().head(url).await?.revision == revision;
+        let watch = self.etcd().watch(url, revision).await?;
+        let mut batches = watch.try_filter(|events| std::future::ready(!events.is_empty()));
+        let mut events = match self.within(EVENTS_TIMEOUT, batches.next()).await {
+            Some(Some(events)) => events?,
+            // Older versions drop its deletions, and a revision that a restore has bumped is empty.
+            None if is_last => Vec::new(),
+            _ => return Err(Fault::other("etcd's watch has sent no events")),
+        };
+        events.retain(|event| event.mod_revision == revision);
+        Ok(events)
+    }
+
+    /// Lists the changes between two revisions, without values. Deletions have no revision.
     async fn changed_keys(
         &self,
         url: &str,
@@ -160,26 +220,25 @@ impl Switcher {
                 if theirs.binary_search_by(|kv| kv.key.cmp(&key)).is_err() {
                     changed.push(KeyValue {
                         key,
-                        mod_revision: end,
                         ..KeyValue::default()
                     });
                 }
             }
             changed.extend(theirs.into_iter().filter(|kv| kv.mod_revision > after));
         }
-        changed.sort_by_key(|kv| kv.mod_revision);
         Ok(changed)
     }
 
     async fn with_value(
         &self,
         url: &str,
-        kv: KeyValue,
+        change: Repair,
         revision: Revision,
     ) -> Result<KeyValue, Fault> {
-        if kv.version == 0 {
-            return Ok(kv);
-        }
+        let kv = match change {
+            Repair::Scanned(kv) if kv.version > 0 => kv,
+            Repair::Scanned(kv) | Repair::Complete(kv) => return Ok(kv),
+        };
         let read = RangeRequest {
             revision,
             ..RangeRequest::new(Interval::Key(kv.key.clone()))

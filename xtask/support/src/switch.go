@@ -110,7 +110,7 @@ func digest(client *clientv3.Client, first int64) {
 		all := must(client.Get(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(revision)))
 		fmt.Println("keys", revision, all.Count, checksum(all.Kvs...))
 	}
-	responses := client.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(first+1))
+	responses := client.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(first))
 	for revision := first; revision < last; {
 		response := <-responses
 		check(response.Err())
