@@ -60,7 +60,8 @@ pub fn compare_one(tools: &Tools, source: &Server, has_gap: bool) -> Result<usiz
         tools.control(&pair.ours, line)?;
     }
     let theirs = output(tools.client(&direct, "digest", oldest))?;
-    pair.admin("switch finish")?;
+    // This checks the data, and must not depend on the speed of the machine.
+    pair.admin("switch finish --deadline=15s")?;
     ensure!(pair.is_fenced()?, "etcd accepts writes after the takeover");
     // The leader raises a lifted fence again.
     tools.control(&pair.etcd, "alarm disarm")?;

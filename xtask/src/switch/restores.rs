@@ -55,6 +55,10 @@ fn restore(tools: &Tools, cluster: &mut Cluster, kills: &[&str]) -> Result<()> {
             .args(cluster.identity(slot));
         output(etcdutl)?;
         for moment in kills {
+            // The last kill can have come after the import was committed.
+            if !cluster.data(slot).join("member").is_dir() {
+                break;
+            }
             let skipped = cluster.log(slot).len();
             cluster.spawn(slot, &[])?;
             await_log(cluster, slot, skipped, moment)?;
