@@ -175,10 +175,16 @@ impl Tail {
         chunks
     }
 
-    /// Drops the durable chunks: those of earlier segments, and those of `segment` up to `end`.
+    /// Drops the durable frames: those of earlier segments, and those of `segment` up to `end`.
     pub fn release(&mut self, segment: u32, end: u64) {
-        while let Some(chunk) = self.frozen.front() {
-            if chunk.segment > segment || (chunk.segment == segment && chunk.end() > end) {
+        while let Some(chunk) = self.frozen.front_mut() {
+            if (chunk.segment, chunk.start) >= (segment, end) {
+                break;
+            }
+            // The segment's length includes the durable part, so the quota would count it twice.
+            if chunk.segment == segment && chunk.end() > end {
+                self.frozen_bytes -= end - chunk.start;
+                *chunk = chunk.frames(end, chunk.end());
                 break;
             }
             self.frozen_bytes -= chunk.len;

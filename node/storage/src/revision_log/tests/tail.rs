@@ -63,6 +63,21 @@ fn w10_revision_log_is_never_synced_ahead_of_the_wal() {
 }
 
 #[test]
+fn flushing_part_of_a_chunk_does_not_change_the_size() {
+    let mut machine = Machine::open(&SimDisk::new(0)).unwrap();
+    for key in ["flushed", "waiting"] {
+        machine.put(key, b"1");
+        machine.mark();
+    }
+    let before = machine.log.sizes();
+    machine.log.allow_durable(LogIndex(1));
+    while machine.log.flush_step().unwrap() == Flushed::Worked {}
+    assert_eq!(machine.log.synced().index, LogIndex(1));
+    assert_eq!(machine.log.sizes(), before);
+    machine.check_values();
+}
+
+#[test]
 fn w10_flush_stops_at_the_allowed_index_after_it_is_lowered() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
