@@ -104,6 +104,11 @@ impl Change {
         }
     }
 
+    fn is_in(&self, dir: &str) -> bool {
+        let mut names = self.names().into_iter().flatten();
+        names.any(|name| parent(name) == dir)
+    }
+
     /// Updates the paths inside the directory `from`, which has been renamed to `to`.
     fn follow_directory(&mut self, from: &str, to: &str) {
         let names = match self {
@@ -453,6 +458,10 @@ impl SimDisk {
         }
         crc
     }
+}
+
+fn parent(path: &str) -> &str {
+    path.rsplit_once('/').map_or("", |(dir, _)| dir)
 }
 
 fn sector_range(sector: usize, length: usize) -> std::ops::Range<usize> {

@@ -166,6 +166,29 @@ mod tests {
     use crate::env::{Disk, OpenMode};
 
     #[test]
+    fn changes_in_a_removed_directory_do_not_affect_its_replacement() {
+        let disk = SimDisk::new(1);
+        for dir in ["old", "new"] {
+            disk.create_dir(dir).unwrap();
+            for name in ["shared", dir] {
+                disk.open(&format!("{dir}/{name}"), OpenMode::CreateNew)
+                    .unwrap();
+            }
+            disk.sync_dir(dir).unwrap();
+        }
+        disk.remove("old/shared").unwrap();
+        disk.remove("old/old").unwrap();
+        disk.remove_dir("old").unwrap();
+        disk.rename("new", "old").unwrap();
+        disk.sync_dir("").unwrap();
+        for seed in 0..20 {
+            let crashed = disk.fork(seed);
+            crashed.crash();
+            assert_eq!(crashed.files(), ["old/new", "old/shared"]);
+        }
+    }
+
+    #[test]
     fn simulated_crash_can_lose_a_files_name_length_or_content() {
         let disk = SimDisk::new(1);
         let file = disk.open("a", OpenMode::CreateNew).unwrap();

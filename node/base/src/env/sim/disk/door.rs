@@ -3,14 +3,10 @@
 //! It does not decide which data is lost, or when.
 
 use super::file::SimFile;
-use super::{Change, Node, SimDisk};
+use super::{Change, Node, SimDisk, parent};
 use crate::env::{Disk, File, OpenMode, Space};
 use std::io::{self, ErrorKind};
 use std::sync::atomic::AtomicBool;
-
-fn parent(path: &str) -> &str {
-    path.rsplit_once('/').map_or("", |(dir, _)| dir)
-}
 
 impl Disk for SimDisk {
     fn open(&self, path: &str, mode: OpenMode) -> io::Result<Box<dyn File>> {
@@ -97,24 +93,29 @@ impl Disk for SimDisk {
         let mut state = self.lock();
         state.node(dir)?;
         state.operate(true)?;
-        let changes = std::mem::take(&mut state.changes);
-        for change in changes {
-            if change
-                .names()
-                .into_iter()
-                .flatten()
-                .any(|name| parent(name) == dir)
-            {
-                change.carry_out(&mut state.durable_names);
-                // Earlier changes inside a renamed directory belong to it, not to its old name.
-                if let Change::Rename(from, to) = &change {
+        for change in std::mem::take(&mut state.changes) {
+            if !change.is_in(dir) {
+                state.changes.push(change);
+                continue;
+            }
+            // Earlier changes inside a directory belong to it, and not to its name.
+            match &change {
+                Change::Rename(from, to) => {
                     for earlier in &mut state.changes {
                         earlier.follow_directory(from, to);
                     }
                 }
-            } else {
-                state.changes.push(change);
+                Change::Remove(removed) => {
+                    let inside = state
+                        .changes
+                        .extract_if(.., |earlier| earlier.is_in(removed));
+                    for earlier in Vec::from_iter(inside) {
+                        earlier.carry_out(&mut state.durable_names);
+                    }
+                }
+                Change::Put(..) => {}
             }
+            change.carry_out(&mut state.durable_names);
         }
         state.free_unlinked();
         Ok(())
