@@ -168,9 +168,7 @@ fn history(world: &Arc<World>, etcd: Option<Arc<World>>) -> Result<Summary, Viol
     if kubernetes.is_none() {
         admin::start(world);
     }
-    if let Some(etcd) = &etcd {
-        switch::start(world, etcd);
-    }
+    let switching = etcd.map(|etcd| switch::start(world, &etcd));
     if world.options.has_auth {
         for machine in &world.machines {
             *machine.caller.lock() = permissions::caller("root");
@@ -192,9 +190,8 @@ fn history(world: &Arc<World>, etcd: Option<Arc<World>>) -> Result<Summary, Viol
     world.run_for(10 * world.options.ticks)?;
 
     world.enter(Stage::Healing);
-    if let Some(etcd) = &etcd {
-        etcd.enter(Stage::Healing);
-        switch::settle(world, etcd)?;
+    if let Some(switching) = &switching {
+        switch::settle(world, switching)?;
     }
     world.run_for(CALM_MS)?;
     world.enter(Stage::Quiet);

@@ -24,6 +24,7 @@ use quorate_node::sim::switch::Route;
 use quorate_raft::mark;
 use source::Source;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 #[derive(Clone, Copy, Debug)]
 enum Command {
@@ -32,8 +33,14 @@ enum Command {
     Leave,
 }
 
+/// A switch that has begun.
+pub struct Switching {
+    etcd: Arc<World>,
+    is_administrator_done: Arc<AtomicBool>,
+}
+
 /// Starts etcd, and makes the machines of `world` switch from it.
-pub fn start(world: &Arc<World>, etcd: &Arc<World>) {
+pub fn start(world: &Arc<World>, etcd: &Arc<World>) -> Switching {
     upgrades::start(etcd);
     admin::start(etcd);
     faults::start(etcd);
@@ -45,8 +52,17 @@ pub fn start(world: &Arc<World>, etcd: &Arc<World>) {
     }
     let source = Arc::clone(etcd);
     world.spawn_daemon(move |world, tape| seed(world, &source, tape));
-    world.spawn(administer);
+    let is_administrator_done = Arc::new(AtomicBool::new(false));
+    let is_done = Arc::clone(&is_administrator_done);
+    world.spawn(move |world, tape| {
+        administer(world, tape);
+        is_done.store(true, Ordering::Relaxed);
+    });
     world.spawn_daemon(watch_routes);
+    Switching {
+        etcd: Arc::clone(etcd),
+        is_administrator_done,
+    }
 }
 
 /// Returns the record of the running member that has applied the most.
@@ -190,7 +206,16 @@ fn watch_routes(world: &World, _: &mut Tape) {
 }
 
 /// Checks that an abort ends without a fence, and that the switch can then be finished.
-pub fn settle(world: &World, etcd: &World) -> Result<(), Violation> {
+pub fn settle(world: &World, switching: &Switching) -> Result<(), Violation> {
+    let etcd = &switching.etcd;
+    etcd.enter(super::world::Stage::Healing);
+    // A command that is still waiting for a leader could start an attempt that no one ends.
+    world.eventually(HEALING_MS_MAX, || {
+        let is_done = switching.is_administrator_done.load(Ordering::Relaxed);
+        ensure(is_done, "switch-responds", || {
+            "a command has not returned".into()
+        })
+    })?;
     let command = |command| {
         send(
             world.any_machine(&mut Tape::new(world.random())),
