@@ -107,9 +107,23 @@ impl Context {
     }
 }
 
+/// During a live switch, the two options lead to different clusters.
+fn reject_endpoints_with_admin(matches: &ArgMatches) -> Result<(), Failure> {
+    let has_admin = matches
+        .subcommand()
+        .is_some_and(|(_, command)| command.ids().any(|id| id == "admin"));
+    if has_admin && matches.value_source("endpoints") == Some(ValueSource::CommandLine) {
+        return Err(Failure::usage(
+            "--endpoints cannot be used with --admin or QUORATE_ADMIN. Omit or unset one of them.",
+        ));
+    }
+    Ok(())
+}
+
 /// Returns the effective options. An explicitly selected context overrides environment variables.
 /// The current context applies only if no endpoints are given. Command-line flags override both.
 pub fn resolve(common: Common, matches: &ArgMatches) -> Result<Common, Failure> {
+    reject_endpoints_with_admin(matches)?;
     let least = match common.context {
         Some(_) => ValueSource::CommandLine,
         None => ValueSource::EnvVariable,

@@ -144,6 +144,15 @@ impl Switcher {
         });
     }
 
+    /// Fails if the alarms cannot be read, because they can show that another cluster has taken
+    /// over.
+    async fn probe(&self, switch: &Switch, url: &str) -> Result<Head, Fault> {
+        let head = self.head(switch, url).await?;
+        let alarms = self.etcd().alarms(url).await?;
+        self.local.lock().alarms = alarms;
+        Ok(head)
+    }
+
     pub(super) async fn probe_etcd(&self) {
         loop {
             let needs_etcd = |stage: Stage| stage.mirrors() || stage == Stage::Returned;
@@ -152,12 +161,7 @@ impl Switcher {
                 continue;
             };
             let probe = async |url: &String| loop {
-                let head = self.head(&switch, url).await;
-                if head.is_ok()
-                    && let Ok(alarms) = self.etcd().alarms(url).await
-                {
-                    self.local.lock().alarms = alarms;
-                }
+                let head = self.probe(&switch, url).await;
                 self.local.lock().probes.insert(url.clone(), head);
                 self.sleep(INTERVAL).await;
             };

@@ -1,18 +1,20 @@
 //! Makes the mistakes that could give clients two stores, or hold them forever.
 
 use super::load::{Load, Process};
-use super::pair::{Pair, Tools, await_log, retry};
+use super::pair::{Pair, Tools, await_log, output, retry, urls};
 use anyhow::{Context, Result, ensure};
 use quorate_support::http;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 pub fn run(tools: &Tools) -> Result<()> {
     type Case = fn(&mut Pair<'_>) -> Result<()>;
-    let cases: [(&str, Case); 4] = [
+    let cases: [(&str, Case); 6] = [
         ("a second mirror", second_mirror),
         ("a wrong CA after the takeover", wrong_ca),
         ("a leader without the flags", leader_without_flags),
         ("a fence that cannot be lifted", stuck_abort),
+        ("both kinds of endpoints", both_endpoints),
+        ("separate restores on the way back", separate_restores),
     ];
     for (name, case) in cases {
         let mut pair = Pair::new(tools, tools.start_etcd(&tools.sources[0])?)?;
@@ -20,6 +22,12 @@ pub fn run(tools: &Tools) -> Result<()> {
         case(&mut pair).context(name)?;
         println!("switch: {name}: ok");
     }
+    for source in &tools.sources {
+        let mut pair = Pair::new(tools, tools.start_etcd(source)?)?;
+        pair.mirror()?;
+        cleared_space_alarm(&pair).with_context(|| source.program.display().to_string())?;
+    }
+    println!("switch: a cleared NOSPACE alarm: ok");
     Ok(())
 }
 
@@ -97,4 +105,37 @@ fn stuck_abort(pair: &mut Pair<'_>) -> Result<()> {
     await_log(&pair.ours, 0, 0, "Holding")?;
     pair.tools.control(&pair.etcd, "user delete client")?;
     retry(|| pair.tools.control(&pair.ours, "put a b --user=root:secret")).map(drop)
+}
+
+fn both_endpoints(pair: &mut Pair<'_>) -> Result<()> {
+    let remove = format!("member remove m2 --endpoints={}", pair.etcd.endpoints());
+    expect_error(pair.admin(&remove), "cannot be used with --admin")
+}
+
+/// Without `--initial-cluster`, each restore is a cluster of its own, with the same IDs.
+fn separate_restores(pair: &mut Pair<'_>) -> Result<()> {
+    pair.admin("switch finish")?;
+    (0..3).for_each(|slot| pair.etcd.kill(slot));
+    let file = pair.tools.path("final.db");
+    retry(|| pair.admin(&format!("switch back {file}")))?;
+    for slot in 0..3 {
+        let data = pair.etcd.data(slot);
+        std::fs::remove_dir_all(&data)?;
+        let mut etcdutl = Command::new(&pair.tools.etcdutl);
+        etcdutl
+            .args(["snapshot", "restore", &file, "--data-dir"])
+            .arg(data);
+        output(etcdutl)?;
+        pair.etcd.spawn(slot, &[])?;
+    }
+    pair.etcd.wait_healthy()?;
+    let back = format!("switch back --to {}", urls(&pair.etcd));
+    retry(|| expect_error(pair.admin(&back), "is not another voter"))
+}
+
+/// In etcd 3.5, this disables the fence, although its alarm is still listed.
+fn cleared_space_alarm(pair: &Pair<'_>) -> Result<()> {
+    pair.admin("switch finish")?;
+    output(pair.tools.client(&pair.etcd.endpoints(), "nospace", 1))?;
+    retry(|| expect_error(pair.tools.control(&pair.etcd, "put a b"), "corrupt cluster"))
 }

@@ -5,6 +5,7 @@
 //	fill COUNT       writes that many keys of 1 KiB.
 //	history SEED     makes random changes, and those that are hard to mirror.
 //	digest REVISION  prints checksums of the keys at each revision from that one on, and the leases.
+//	nospace ID       raises a NOSPACE alarm for that member, and clears it.
 //	load RATE        writes and watches keys, and holds a lock for which another client waits.
 //	kubernetes RATE  creates and watches ConfigMaps. The endpoint is an API server.
 //
@@ -298,6 +299,11 @@ func main() {
 		return must(clientv3.New(clientv3.Config{Endpoints: strings.Split(os.Args[2], ","), TLS: tls, Logger: zap.NewNop()}))
 	}
 	switch number := must(strconv.Atoi(os.Args[4])); os.Args[3] {
+	case "nospace":
+		for _, action := range []pb.AlarmRequest_AlarmAction{pb.AlarmRequest_ACTIVATE, pb.AlarmRequest_DEACTIVATE} {
+			alarm := &pb.AlarmRequest{Action: action, MemberID: uint64(number), Alarm: pb.AlarmType_NOSPACE}
+			must(pb.NewMaintenanceClient(connect().ActiveConnection()).Alarm(ctx, alarm))
+		}
 	case "fill":
 		fill(connect(), number, "fill/", strings.Repeat("v", 1024))
 	case "history":

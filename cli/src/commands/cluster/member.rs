@@ -13,6 +13,7 @@ use quorate_api::etcdserverpb::{
 };
 use quorate_api::upgrade::v1::VersionsRequest;
 use serde_json::{Value, json};
+use std::time::Duration;
 use tonic::Code;
 
 use crate::client::endpoints::Endpoints;
@@ -159,8 +160,11 @@ async fn add(
     let answer = client.write(&what, call).await?;
     let added = answer.member.clone().unwrap_or_default();
     let id = hex(added.id);
+    // etcd rejects this call at once. Quorate may not respond until a new voter has started.
     let versions = client
         .api
+        .clone()
+        .with_timeout(Duration::from_secs(1))
         .query(rpc!(upgrade.versions(VersionsRequest {})))
         .await;
     if matches!(versions, Err(Error::Refused { status, .. }) if status.code() == Code::Unimplemented)
