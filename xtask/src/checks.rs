@@ -3,11 +3,10 @@
 
 use crate::{chart, faults, planted, reference, tidy};
 use anyhow::{Result, bail};
+use quorate_support::go::KUBERNETES_MODULES;
+use quorate_support::shell::built;
 use quorate_support::{go, shell, wait};
 use std::path::Path;
-
-/// The version of the Go modules of Kubernetes 1.37.
-pub const KUBERNETES_MODULES: &str = "v0.37.4";
 
 /// Runs the static checks without writing files.
 pub fn ci() -> Result<()> {
@@ -106,19 +105,6 @@ pub fn kubernetes_types() -> Result<()> {
         shell::root().join("api/src/kubernetes/types.txt"),
         table,
     )?)
-}
-
-/// Builds a `--bin` or an `--example` of this workspace and returns its path. It selects the whole
-/// workspace, so that cargo reuses what the tests have built.
-pub fn built(kind: &str, name: &str) -> Result<String> {
-    let args = ["build", "--locked", "--workspace", kind, name];
-    shell::run("cargo", &args)?;
-    let folder = shell::target().join("debug");
-    let program = match kind {
-        "--example" => folder.join("examples").join(name),
-        _ => folder.join(name),
-    };
-    Ok(program.to_string_lossy().into_owned())
 }
 
 /// Renders the CRD from the Rust types and compares or writes `deploy/crds.yaml`.

@@ -4,7 +4,7 @@
 //! The injected bugs are in `operator/injected-bugs.txt`. `planted.rs` applies them to a copy of
 //! the workspace.
 
-use crate::{checks, planted};
+use crate::planted;
 use anyhow::{Context, Result, bail};
 use quorate_support::shell;
 use std::path::PathBuf;
@@ -80,7 +80,7 @@ pub fn document(check: bool) -> Result<()> {
 }
 
 fn print_matrix(more: &[&str]) -> Result<String> {
-    shell::output(&checks::built("--example", "fault_matrix")?, more)
+    shell::output(&shell::built("--example", "fault_matrix")?, more)
 }
 
 /// One proof from the fault matrix: this test must fail while this bug is enabled.

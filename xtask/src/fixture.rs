@@ -2,8 +2,8 @@
 //!
 //! `quorate_support::fixtures` describes the archive, and `cli/tests/process/fixtures.rs` opens it.
 
-use crate::client::Client;
 use anyhow::{Context, Result, ensure};
+use quorate_support::client::Client;
 use quorate_support::cluster::{self, Cluster, Server};
 use quorate_support::keyspaces::Admin;
 use quorate_support::releases::RELEASES;
@@ -23,7 +23,7 @@ pub fn run(name: &str) -> Result<()> {
     let listed = fixtures::ALL
         .into_iter()
         .find(|(listed, _)| *listed == name);
-    let (_, format) = listed.context("list the fixture in xtask/support/src/fixtures.rs first")?;
+    let (_, format) = listed.context("list the fixture in suites/support/src/fixtures.rs first")?;
     let archive = fixtures::path(name);
     ensure!(
         !archive.exists(),

@@ -1,4 +1,4 @@
-//! `cargo xtask fuzz`: runs the targets of `fuzz/` under libFuzzer.
+//! `cargo xtask fuzz`: runs the targets of `suites/fuzz/` under libFuzzer.
 //!
 //! The package that links libFuzzer is generated, so that the workspace does not depend on it.
 
@@ -84,7 +84,7 @@ pub fn run(options: &Options) -> Result<()> {
         if name == "snapshot" && !corpus.join("quorate").exists() {
             save_snapshots(&corpus)?;
         }
-        let findings = shell::root().join("fuzz/findings").join(name);
+        let findings = shell::root().join("suites/fuzz/findings").join(name);
         let args = [
             "run",
             // Use no sanitizer: it needs a nightly compiler, and the workspace has no unsafe code.
@@ -106,7 +106,7 @@ pub fn run(options: &Options) -> Result<()> {
             &args,
             &[("QUORATE_FUZZ", name)],
         )
-        .context("fix the bug, and commit the input that is now in fuzz/findings")?;
+        .context("fix the bug, and commit the input that is now in suites/fuzz/findings")?;
     }
     Ok(())
 }
@@ -115,7 +115,7 @@ fn generate_package() -> Result<PathBuf> {
     let dir = shell::target().join("fuzz");
     let root = shell::root();
     fs::create_dir_all(&dir)?;
-    let manifest = MANIFEST.replace("FUZZ", &root.join("fuzz").to_string_lossy());
+    let manifest = MANIFEST.replace("FUZZ", &root.join("suites/fuzz").to_string_lossy());
     for (name, text) in [("Cargo.toml", manifest.as_str()), ("main.rs", MAIN)] {
         if shell::read(&dir.join(name)).ok().as_deref() != Some(text) {
             fs::write(dir.join(name), text)?;

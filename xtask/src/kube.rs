@@ -1,9 +1,9 @@
-//! `cargo xtask kube` and `cargo xtask image`: build and run the binary in `e2e/`. It is built on
+//! `cargo xtask kube` and `cargo xtask image`: build and run the binary in `suites/e2e/`. It is built on
 //! demand, so that other commands do not wait for its dependencies.
 
-use crate::checks::built;
 use anyhow::{Error, Result};
 use quorate_support::shell;
+use quorate_support::shell::built;
 use std::os::unix::process::CommandExt;
 
 /// Replaces this process with the `e2e` binary, so that its exit code and signals pass through.

@@ -2,42 +2,32 @@
 //! module.
 //!
 //! xtask links no product crate. It reads source files and runs binaries, so it builds quickly and
-//! works even when the product does not compile. Code that `e2e` and the tests also need is in
-//! `xtask/support`.
+//! works even when the product does not compile. The tests that it starts are in `suites/`.
 
-mod bench;
 mod chart;
 mod checks;
-mod client;
-mod clients;
-mod compat;
 mod console;
 mod deny;
 mod dist;
-mod drills;
 mod faults;
 mod fixture;
-mod foreign;
 mod fuzz;
 mod krew;
 mod kube;
 mod literals;
-mod locks;
 mod macos;
 mod planted;
-mod quickstart;
 mod reference;
 mod release_checks;
 mod scripts;
 mod site;
 mod surface;
-mod switch;
 mod test;
 mod tidy;
-mod upgrade;
 
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
+use quorate_suites::{bench, clients, compat, drills, foreign, locks, quickstart, switch, upgrade};
 use quorate_support::{etcd, notices, releases};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -194,8 +184,8 @@ fn install_tools() -> Result<()> {
     site::mdbook()?;
     deny::program()?;
     etcd::oracle()?;
-    etcd::probe()?;
-    etcd::chains()?;
+    etcd::client("probe")?;
+    etcd::client("chains")?;
     chart::install_tools()
 }
 
@@ -268,7 +258,7 @@ mod tests {
 
     #[test]
     fn every_xtask_command_in_contributing_is_valid() {
-        let page = contributing();
+        let page = contributing() + &shell::read(&shell::root().join("suites/README.md")).unwrap();
         let calls = Vec::from_iter(page.split("cargo xtask ").skip(1));
         assert!(calls.len() > 30);
         for call in calls {

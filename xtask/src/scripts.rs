@@ -98,7 +98,8 @@ fn go_file(file: &str) -> Result<()> {
         .ancestors()
         .take_while(|it| it.starts_with(shell::root()));
     if inside.any(|it| it.join("go.mod").exists()) {
-        return go::run(directory, &["vet", "."]).map(drop);
+        // With the flag of the builds, it reuses their compiled dependencies.
+        return go::run(directory, &["vet", "-trimpath", "."]).map(drop);
     }
     // `go vet` needs a module, so copy a standalone Go file into a temporary one.
     let module = shell::target().join("lint/go");

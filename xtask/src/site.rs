@@ -29,6 +29,7 @@ pub fn run() -> Result<()> {
         "api/examples",
         "node/examples",
         "charts/quorate-operator/README.md",
+        "suites/README.md",
     ]
     .iter()
     .chain(&AT_THE_ROOT)

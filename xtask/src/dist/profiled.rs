@@ -4,8 +4,8 @@
 //! second build uses those counts to inline and to lay out the code.
 
 use super::{fresh, text};
-use crate::bench;
 use anyhow::{Context, Result, ensure};
+use quorate_suites::bench;
 use quorate_support::{etcd, shell, static_binary};
 use std::path::{Path, PathBuf};
 

@@ -8,10 +8,11 @@ use std::path::Path;
 /// Avoids the default ports, which the developer's own cluster may be using.
 const BASE_PORT: &str = "--base-port=24990";
 /// The crates that are used only to develop and test Quorate.
-const UNPUBLISHED: [&str; 6] = [
+const UNPUBLISHED: [&str; 7] = [
     "e2e",
     "quorate-fuzz",
     "quorate-sim",
+    "quorate-suites",
     "quorate-support",
     "workspace-hack",
     "xtask",

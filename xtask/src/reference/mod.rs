@@ -14,14 +14,13 @@ mod flags;
 mod metrics;
 mod resource;
 
-use crate::checks;
 use anyhow::{Context, Result, ensure};
 use quorate_support::shell;
 use std::path::Path;
 
 /// Writes the pages. With `check`, it only compares them.
 pub fn run(check: bool) -> Result<()> {
-    let binary = std::env::var("QUORATE_BIN").or_else(|_| checks::built("--bin", "quorate"))?;
+    let binary = std::env::var("QUORATE_BIN").or_else(|_| shell::built("--bin", "quorate"))?;
     let pages = [
         (
             "docs/reference/kvcluster.md",

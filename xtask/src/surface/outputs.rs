@@ -1,8 +1,8 @@
 //! Collects the JSON fields that commands and plain HTTP routes return, from a running cluster.
 
 use super::Entries;
-use crate::client::Client;
 use anyhow::Result;
+use quorate_support::client::Client;
 use quorate_support::cluster::{Cluster, Server};
 use quorate_support::{http, shell};
 use serde_json::Value;

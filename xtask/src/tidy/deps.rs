@@ -87,7 +87,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ),
     ("quorate-support", &[]),
     ("e2e", &["quorate-support"]),
-    ("xtask", &["quorate-support"]),
+    ("quorate-suites", &["quorate-support"]),
+    ("xtask", &["quorate-suites", "quorate-support"]),
     ("workspace-hack", &[]),
 ];
 

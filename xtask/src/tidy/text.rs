@@ -12,7 +12,7 @@ const COLUMNS_MAX: usize = 100;
 /// The maximum number of lines in a golden script, including its expected output.
 const SCRIPT_LINES_MAX: usize = 400;
 const CRATES: &[&str] = &[
-    "raft", "api", "node", "operator", "cli", "sim", "e2e", "xtask",
+    "raft", "api", "node", "operator", "cli", "sim", "suites", "xtask",
 ];
 
 fn sources() -> Result<Vec<PathBuf>> {

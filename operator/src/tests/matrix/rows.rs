@@ -599,7 +599,7 @@ pub const ROWS: &[Row] = &[
         "a linearizable read proves the quorum, and expected states are not reported as failures",
         &[Fault::LeaderMoves, Fault::SpecFlip], &[
         elsewhere("operator/src/tests/kubernetes/status.rs", "h68_routine_operations_raise_no_warning"),
-        elsewhere("e2e/src/scenarios/promises.rs", "no_warnings"),
+        elsewhere("suites/e2e/src/scenarios/promises.rs", "no_warnings"),
     ]),
     row(69, "A cluster without a quorum cannot be stopped",
         "hibernation needs no quorum",
@@ -615,7 +615,7 @@ pub const ROWS: &[Row] = &[
         "adoption starts the members and asks a quorum of them for the identity",
         &[Fault::Recreated], &[
         elsewhere("operator/src/tests/kubernetes/storage.rs", "h71_unannotated_pvcs_are_adopted_by_querying_their_members"),
-        elsewhere("e2e/src/scenarios/namespace.rs", "protect_and_recover"),
+        elsewhere("suites/e2e/src/scenarios/namespace.rs", "protect_and_recover"),
     ]),
     row(72, "Restarts over a pod's lifetime count as a crash loop",
         "only consecutive crashes are counted",
@@ -632,17 +632,17 @@ pub const ROWS: &[Row] = &[
         "Ready waits for every object, volume and certificate of the generation",
         &[Fault::SpecFlip], &[
         elsewhere("operator/src/tests/kubernetes/status.rs", "h74_ready_condition_waits_until_every_spec_change_is_in_effect"),
-        elsewhere("e2e/src/scenarios/promises.rs", "watch_ready"),
+        elsewhere("suites/e2e/src/scenarios/promises.rs", "watch_ready"),
     ]),
     row(75, "The kubelet applies `fsGroup`, and the member rejects its data directory",
         "the member removes the group's access at startup",
         &[Fault::SpecFlip], &[
-        elsewhere("e2e/src/scenarios/nodes.rs", "three_nodes"),
+        elsewhere("suites/e2e/src/scenarios/nodes.rs", "three_nodes"),
     ]),
     row(76, "Deletion protection keeps the KvCluster but not its data",
         "admission policies also protect the PVCs and the namespace",
         &[Fault::ClaimLost], &[
-        elsewhere("e2e/src/scenarios/namespace.rs", "protect_and_recover"),
+        elsewhere("suites/e2e/src/scenarios/namespace.rs", "protect_and_recover"),
     ]),
     row(77, "A restore ends in an empty cluster",
         "the source is latched with the identity, and only `ifEmpty: New` accepts an empty archive",
@@ -655,7 +655,7 @@ pub const ROWS: &[Row] = &[
         &[Fault::SpecFlip, Fault::Kill, Fault::CrashAtEffect, Fault::ReplyLost], &[
         script("h78_restore_changed_when_complete", "AnyRestoreToken"),
         elsewhere(RESTORE, "h78_restore_survives_a_fault_at_any_write_or_call"),
-        elsewhere("e2e/src/scenarios/backup.rs", "restore_while_the_operator_is_killed"),
+        elsewhere("suites/e2e/src/scenarios/backup.rs", "restore_while_the_operator_is_killed"),
     ]),
     row(79, "A standby stops following after it loses its volume",
         "until the bootstrap is latched, a new volume only starts the restore over",
