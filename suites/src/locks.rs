@@ -6,12 +6,13 @@
 
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::{self, Cluster};
+use quorate_support::process::Process;
 use quorate_support::relay::{Link, Relay};
 use quorate_support::{etcd, shell, wait};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -53,7 +54,7 @@ enum Fault {
 
 struct Contest<'a> {
     dir: &'a Path,
-    contenders: Vec<(Command, Child)>,
+    contenders: Vec<(Command, Process)>,
     /// The size of the file of tokens, and when it last grew.
     progress: (u64, Instant),
     longest_wait: Duration,
@@ -168,7 +169,7 @@ impl<'a> Contest<'a> {
             let errors = errors.create(true).append(true).open(dir.join("errors"))?;
             command.args(["sh", "-c", WORK]).current_dir(dir);
             command.stdin(Stdio::null()).stderr(errors);
-            let child = command.spawn()?;
+            let child = command.spawn().map(Process::from)?;
             contest.contenders.push((command, child));
         }
         Ok(contest)
@@ -193,7 +194,7 @@ impl<'a> Contest<'a> {
             for (number, (command, child)) in self.contenders.iter_mut().enumerate() {
                 if let Some(status) = child.try_wait()? {
                     self.failures[usize::from(is_go(number))] += usize::from(!status.success());
-                    *child = command.spawn()?;
+                    *child = command.spawn().map(Process::from)?;
                 }
             }
             let bytes = fs::metadata(self.dir.join("tokens"))?.len();
@@ -230,7 +231,7 @@ impl<'a> Contest<'a> {
     /// Sends a signal to a contender, and starts another one in its place.
     fn replace(&mut self, number: usize, signal: &str) -> Result<()> {
         let (command, child) = &mut self.contenders[number];
-        let mut old = std::mem::replace(child, command.spawn()?);
+        let mut old = std::mem::replace(child, command.spawn().map(Process::from)?);
         let mut end = || {
             shell::signal(old.id(), signal)?;
             if signal == "STOP" {
@@ -242,14 +243,6 @@ impl<'a> Contest<'a> {
         let ended = end();
         let _ = old.kill().and_then(|()| old.wait());
         ended
-    }
-}
-
-impl Drop for Contest<'_> {
-    fn drop(&mut self) {
-        for (_, child) in &mut self.contenders {
-            let _ = child.kill().and_then(|()| child.wait());
-        }
     }
 }
 

@@ -47,7 +47,7 @@ pub fn run(name: &str) -> Result<()> {
 
     write_keys(&client, "early")?;
     cluster.kill(2);
-    copy(&cluster.data(2), &dir.join("small"))?;
+    shell::copy_dir(&cluster.data(2), &dir.join("small"))?;
     cluster.restart(2)?;
     let compacted = write_and_compact(&client)?;
     change_members(&mut cluster, &client)?;
@@ -106,13 +106,6 @@ fn pack(archive: &Path, dir: &Path, entries: &[&str]) -> Result<()> {
         &dir,
     ];
     shell::run("tar", &[&options[..], entries].concat())
-}
-
-fn copy(from: &Path, to: &Path) -> Result<()> {
-    shell::run(
-        "cp",
-        &["-a", &from.to_string_lossy(), &to.to_string_lossy()],
-    )
 }
 
 fn revision(output: &Value) -> Result<u64> {

@@ -3,15 +3,16 @@
 use crate::process::harness::{
     free_ports, http, spawn_node, spawn_node_with_descriptors, wait_for,
 };
+use quorate_support::process::Process;
 use std::fs;
 use std::path::PathBuf;
-use std::process::Child;
 
 /// A cluster with a single voter. Dropping it kills the process.
 pub struct Member {
+    /// It is dropped before its directory.
+    process: Option<Process>,
     dir: tempfile::TempDir,
     base: u16,
-    process: Option<Child>,
     /// The member's file descriptor limit. With `None`, it inherits the test's limit.
     descriptors: Option<u32>,
     memory: Option<&'static str>,
@@ -128,10 +129,7 @@ impl Member {
 
     /// Kills the member with SIGKILL.
     pub fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            process.kill().expect("the process is ours");
-            process.wait().expect("it was killed");
-        }
+        self.process = None;
     }
 
     /// Stops the member gracefully with SIGTERM.
@@ -144,23 +142,16 @@ impl Member {
 
     /// Returns the member's peak resident memory in bytes.
     pub fn memory_bytes_max(&self) -> usize {
-        self.status_bytes("VmHWM:")
+        self.process().peak_resident_bytes().expect("it runs") as usize
     }
 
     /// Returns the member's present memory in bytes, without its code.
     pub fn memory_bytes(&self) -> usize {
-        self.status_bytes("RssAnon:")
+        self.process().anonymous_bytes().expect("it runs") as usize
     }
 
-    fn status_bytes(&self, label: &str) -> usize {
-        let process = self.process.as_ref().expect("it runs");
-        let status = fs::read_to_string(format!("/proc/{}/status", process.id()));
-        let status = status.expect("it is our child");
-        let size = status.lines().find_map(|line| line.strip_prefix(label));
-        let size = size.and_then(|size| size.trim().strip_suffix(" kB"));
-        1024 * size
-            .and_then(|size| size.parse::<usize>().ok())
-            .expect("a number of kB")
+    fn process(&self) -> &Process {
+        self.process.as_ref().expect("it runs")
     }
 
     /// Returns the value of a metric that has no labels.
@@ -187,11 +178,5 @@ impl Member {
     pub fn check_log(&self, case: &str) {
         let log = self.log();
         assert!(!log.contains("panicked"), "{case}:\n{log}");
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        self.kill();
     }
 }

@@ -78,8 +78,7 @@ fn check_every_command(cluster: &Cluster, first: &str) {
         format!("--advertise-client-urls={client}"),
         format!("--listen-peer-urls={peer}"),
     ];
-    let target = spawn_node(&flags, &cluster.dir.path().join("empty.log"));
-    let _target = scopeguard::guard(target, |mut it| drop(it.kill().and_then(|()| it.wait())));
+    let _target = spawn_node(&flags, &cluster.dir.path().join("empty.log"));
     let binary = std::path::Path::new(env!("CARGO_BIN_EXE_quorate"));
     let directory = binary.parent().expect("a directory").display();
     let path = format!("{directory}:{}", std::env::var("PATH").unwrap_or_default());

@@ -82,11 +82,8 @@ fn quarantine_outlasts_a_restart_and_rejects_every_kind_of_request() {
         format!("--listen-peer-urls=http://127.0.0.1:{}", port + 1),
     ];
     let run = |check: &dyn Fn()| {
-        let mut node = spawn_node(&args, &dir.path().join("log"));
-        let checked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(check));
-        node.kill().expect("the member is ours");
-        node.wait().expect("the member was killed");
-        checked.expect("the checks hold");
+        let _node = spawn_node(&args, &dir.path().join("log"));
+        check();
     };
     run(&|| {
         wait_serving(port);

@@ -242,8 +242,7 @@ fn restores_in_full(fixture: &Fixture, file: &str) {
          --listen-peer-urls={peer} {CHEAP_HASHES}"
     );
     let flags: Vec<String> = flags.split(' ').map(str::to_owned).collect();
-    let node = spawn_node(&flags, &fixture.dir.path().join("log"));
-    let _killed = scopeguard::guard(node, |mut node| drop((node.kill(), node.wait())));
+    let _node = spawn_node(&flags, &fixture.dir.path().join("log"));
     wait_serving(port);
     let ignored = [&VARYING[..], &["cluster_id"]].concat();
     fixture.assert_outputs(&[port], &ignored, |command| !command.starts_with("member"));

@@ -1,14 +1,14 @@
 //! Runs members as child processes, and provides a minimal HTTP client for tests.
 
 use quorate_support::cluster::{self, Server};
+use quorate_support::process::Process;
 use quorate_support::relay::{Link, Relay};
 use quorate_support::wait;
-use std::fs;
 use std::io::{Error, Result};
 use std::net::TcpListener;
 use std::ops::Deref;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
@@ -168,18 +168,7 @@ impl Drop for Cluster {
 
 /// Copies a directory recursively, including its permissions.
 pub fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a folder");
-    let mode = fs::metadata(from).expect("it exists").permissions();
-    fs::set_permissions(to, mode).expect("our folder");
-    for entry in fs::read_dir(from).expect("a folder") {
-        let entry = entry.expect("an entry");
-        let target = to.join(entry.file_name());
-        if entry.file_type().expect("a type").is_dir() {
-            copy(&entry.path(), &target);
-        } else {
-            fs::copy(entry.path(), target).expect("a file");
-        }
-    }
+    quorate_support::shell::copy_dir(from, to).expect("the directory can be copied");
 }
 
 /// Waits until the member on this port answers linearizable reads.
@@ -190,30 +179,20 @@ pub fn wait_serving(port: u16) {
 }
 
 /// Starts `quorate node` with these flags; what it logs is appended to a file.
-pub fn spawn_node(args: &[String], log: &Path) -> Child {
+pub fn spawn_node(args: &[String], log: &Path) -> Process {
     launch(&mut Command::new(NODE), args, log)
 }
 
 /// Like [`spawn_node`], with a limit on the process's file descriptors.
-pub fn spawn_node_with_descriptors(descriptors: u32, args: &[String], log: &Path) -> Child {
+pub fn spawn_node_with_descriptors(descriptors: u32, args: &[String], log: &Path) -> Process {
     let limited = r#"ulimit -n "$0" && exec "$@""#;
     let mut shell = Command::new("sh");
     shell.args(["-c", limited, &descriptors.to_string(), NODE]);
     launch(&mut shell, args, log)
 }
 
-fn launch(node: &mut Command, args: &[String], log: &Path) -> Child {
-    let log = std::fs::OpenOptions::new()
-        .create(true)
-        .append(true)
-        .open(log)
-        .expect("a log file");
-    node.arg("node")
-        .args(args)
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(log)
-        .spawn()
+fn launch(node: &mut Command, args: &[String], log: &Path) -> Process {
+    Process::spawn_server(node.arg("node").args(args), log)
         .expect("the binary was built with the tests")
 }
 

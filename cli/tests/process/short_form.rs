@@ -1,20 +1,10 @@
 //! Starts a cluster with the short flags of `quorate node`, one member at a time in any order.
 
 use super::harness::{free_ports, http, json, spawn_node, wait_for};
-use std::process::{Child, Command, Stdio};
+use quorate_support::process::Process;
+use std::process::{Command, Stdio};
 
-struct Nodes(Vec<Child>);
-
-impl Drop for Nodes {
-    fn drop(&mut self) {
-        for node in &mut self.0 {
-            let _ = node.kill();
-            let _ = node.wait();
-        }
-    }
-}
-
-fn start(dir: &std::path::Path, base: u16, node: u16) -> Child {
+fn start(dir: &std::path::Path, base: u16, node: u16) -> Process {
     let peers: Vec<String> = (1..=3)
         .filter(|other| *other != node)
         .map(|other| {
@@ -48,7 +38,7 @@ fn mismatched_peer_lists_at_bootstrap_are_both_logged() {
         format!("--data-dir={}", dir.path().join("node2").display()),
     ];
     let log = dir.path().join("node2.log");
-    let _nodes = Nodes(vec![start(dir.path(), base, 1), spawn_node(&args, &log)]);
+    let _nodes = [start(dir.path(), base, 1), spawn_node(&args, &log)];
     let [first, second, third] =
         [1, 2, 3].map(|it| format!("\"http://localhost:{}\"", base + 1000 + it));
     let lists = format!("ours={{{first}, {second}}} theirs={{{first}, {second}, {third}}}");
@@ -62,8 +52,8 @@ fn short_flags_bootstrap_and_restart_a_three_member_cluster() {
     let dir = tempfile::tempdir().expect("a folder");
     let base = free_ports();
     for (life, order) in [[3, 1, 2], [2, 3, 1]].into_iter().enumerate() {
-        let mut nodes = Nodes(Vec::new());
-        nodes.0.push(start(dir.path(), base, order[0]));
+        let mut nodes = Vec::new();
+        nodes.push(start(dir.path(), base, order[0]));
         wait_for("the first to listen, alone", || {
             http(base + order[0], "GET", "/livez", "").is_ok_and(|(status, _)| status == 200)
         });
@@ -73,8 +63,8 @@ fn short_flags_bootstrap_and_restart_a_three_member_cluster() {
             !ready(order[0]),
             "one of three must not call itself healthy"
         );
-        nodes.0.push(start(dir.path(), base, order[1]));
-        nodes.0.push(start(dir.path(), base, order[2]));
+        nodes.push(start(dir.path(), base, order[1]));
+        nodes.push(start(dir.path(), base, order[2]));
         for node in 1..=3 {
             wait_for(&format!("node{node} to be healthy"), || ready(node));
         }
@@ -103,9 +93,9 @@ fn command_line_without_node_and_with_common_spellings_works() {
         command.args(["--node-id", &id.to_string(), "--peers", peer]);
         command.arg(format!("--port={}", base + id));
         command.current_dir(&dir).stderr(Stdio::null());
-        command.spawn().expect("it starts")
+        command.spawn().map(Process::from).expect("it starts")
     };
-    let _nodes = Nodes([(1, "2"), (2, "1")].map(start).into());
+    let _nodes = [(1, "2"), (2, "1")].map(start);
     super::harness::wait_serving(base + 1);
     for (flag, line) in [
         ("--server", "put mykey myvalue"),
@@ -130,7 +120,7 @@ fn called_as_etcd_with_etcds_flags_three_members_form_a_cluster() {
     let initial: Vec<String> = (0..3)
         .map(|n| format!("infra{n}={}", url(base + 10 * n + 1)))
         .collect();
-    let mut nodes = Nodes(Vec::new());
+    let mut nodes = Vec::new();
     for n in 0..3 {
         let client = url(base + 10 * n);
         let peer = url(base + 10 * n + 1);
@@ -168,8 +158,9 @@ fn called_as_etcd_with_etcds_flags_three_members_form_a_cluster() {
             .stdout(Stdio::null())
             .stderr(log)
             .spawn()
+            .map(Process::from)
             .expect("the link starts");
-        nodes.0.push(child);
+        nodes.push(child);
     }
     for n in 0..3 {
         wait_for(&format!("infra{n} to be healthy"), || {

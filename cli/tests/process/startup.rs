@@ -24,10 +24,7 @@ fn the_first_request_succeeds_and_status_never_reports_an_old_revision() {
             &[first, ("kv/put", last)][..],
             &[("maintenance/status", last)],
         ] {
-            let member = spawn_node(&args, &dir.path().join("log"));
-            let _member = scopeguard::guard(member, |mut member| {
-                member.kill().and_then(|()| member.wait()).unwrap();
-            });
+            let _member = spawn_node(&args, &dir.path().join("log"));
             // Connect in a tight loop, so that the request arrives right after the port opens.
             wait_for("the client port", || {
                 (0..1000).any(|_| TcpStream::connect(("127.0.0.1", port)).is_ok())

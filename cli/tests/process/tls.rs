@@ -3,24 +3,17 @@
 
 use super::harness::{free_ports, http, spawn_node, wait_for};
 use quorate_operator::{Authority, ClusterNames, Holder, Issued, Use};
+use quorate_support::process::Process;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 
 const DAY_S: i64 = 86_400;
 
 struct Secure {
+    /// They are dropped before their directory.
+    nodes: Vec<Process>,
     dir: tempfile::TempDir,
     base: u16,
-    nodes: Vec<Child>,
-}
-
-impl Drop for Secure {
-    fn drop(&mut self) {
-        for node in &mut self.nodes {
-            let _ = node.kill();
-            let _ = node.wait();
-        }
-    }
 }
 
 #[expect(clippy::disallowed_methods, reason = "certificates are valid now")]
@@ -95,7 +88,7 @@ impl Secure {
         self.dir.path().join(name).display().to_string()
     }
 
-    fn spawn(&self, slot: u16) -> Child {
+    fn spawn(&self, slot: u16) -> Process {
         let initial: Vec<String> = (0..3)
             .map(|n| format!("m{n}=https://127.0.0.1:{}", self.port(n) + 1))
             .collect();

@@ -80,7 +80,7 @@ fn sample(stage: &Stage, archive: Option<&Archive>, rate: f64) -> Result<[f64; 2
         status.is_ok() == archive.is_some(),
         "the backup status is {status:?}"
     );
-    let peaks = (0..3).map(|slot| cluster.peak_resident_bytes(slot));
+    let peaks = (0..3).map(|slot| cluster.process(slot).peak_resident_bytes());
     let peak = peaks.collect::<Result<Vec<u64>>>()?.into_iter().max();
     Ok([load.cpu_us, peak.unwrap_or(0) as f64 / MIB])
 }

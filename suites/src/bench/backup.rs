@@ -82,14 +82,18 @@ fn export_figures(stage: &Stage, keys: u32) -> Result<[f64; 3]> {
     let last: Value = serde_json::from_str(&quorate("put last x")?)?;
     quorate(&format!("compact {}", last["header"]["revision"]))?;
     std::fs::write(format!("/proc/{}/clear_refs", cluster.pid(0)), "5")?;
-    let before = cluster.resident_bytes(0)?;
+    let before = cluster.process(0).resident_bytes()?;
     let file = stage.dir.join("snapshot");
     let mut seconds = [Vec::new(), Vec::new()];
     for (at, verb) in ["save", "export"].into_iter().enumerate().cycle().take(6) {
         seconds[at].push(timed(|| quorate(&format!("snapshot {verb} {}", file.display())))?.1);
         std::fs::remove_file(&file)?;
     }
-    let added = cluster.peak_resident_bytes(0)?.saturating_sub(before) >> 20;
+    let added = cluster
+        .process(0)
+        .peak_resident_bytes()?
+        .saturating_sub(before)
+        >> 20;
     Ok([median(&seconds[0]), median(&seconds[1]), added as f64])
 }
 

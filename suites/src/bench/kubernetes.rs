@@ -58,7 +58,7 @@ fn round(stage: &Stage, which: u16, is_tls: bool, loads: usize) -> Result<Vec<Sa
 pub fn peak_mib(cluster: &Cluster) -> Result<f64> {
     let mut peak = 0;
     for slot in 0..cluster.size() {
-        peak = cluster.peak_resident_bytes(slot)?.max(peak);
+        peak = cluster.process(slot).peak_resident_bytes()?.max(peak);
     }
     Ok(peak as f64 / f64::from(1 << 20))
 }

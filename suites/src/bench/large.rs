@@ -8,8 +8,9 @@ use super::report::{Report, Table};
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::{self, Cluster};
 use quorate_support::http;
+use quorate_support::process::Process;
 use std::io::{BufRead, BufReader, Lines, Write};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{ChildStdout, Command, Stdio};
 
 /// kube-apiserver compacts only every five minutes, so real clusters lie between these two cases.
 const CASES: [(&str, bool); 2] = [
@@ -161,7 +162,7 @@ fn search(mut offer: impl FnMut(f64) -> Result<Step>) -> Result<Step> {
 struct Load<'a> {
     stage: &'a Stage<'a>,
     cluster: &'a Cluster,
-    child: Child,
+    child: Process,
     lines: Lines<BufReader<ChildStdout>>,
 }
 
@@ -176,6 +177,7 @@ impl<'a> Load<'a> {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
+            .map(Process::from)
             .context("cannot start the load generator")?;
         let lines = BufReader::new(child.stdout.take().context("no output")?).lines();
         let mut load = Self {
@@ -234,14 +236,6 @@ impl<'a> Load<'a> {
             cluster::cpu_seconds(self.cluster.pid(leader))?,
             metrics.lines().find_map(serial).unwrap_or(0.0),
         ])
-    }
-}
-
-impl Drop for Load<'_> {
-    fn drop(&mut self) {
-        // These fail only if the generator has already exited.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

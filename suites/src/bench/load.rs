@@ -128,7 +128,7 @@ impl Measured {
         mut switch: impl FnMut(bool) -> Result<()>,
     ) -> Result<Self> {
         let resident = || -> Result<f64> {
-            let each = (0..cluster.size()).map(|slot| cluster.resident_bytes(slot));
+            let each = (0..cluster.size()).map(|slot| cluster.process(slot).resident_bytes());
             Ok(each.sum::<Result<u64>>()? as f64)
         };
         let idle_bytes = resident()?;

@@ -19,7 +19,7 @@ pub fn run(
     const KEYS: u32 = 1_000_000;
     const KEY_BYTES: f64 = 16.0;
     let mut cluster = Cluster::start(quorate, &dir.join("million"), base_port)?;
-    let empty = cluster.resident_bytes(0)?;
+    let empty = cluster.process(0).resident_bytes()?;
     let status = Command::new(&tools.benchmark)
         .arg(format!("--endpoints={}", cluster.endpoints()))
         .args([
@@ -40,9 +40,9 @@ pub fn run(
     if !status.success() {
         bail!("loading a million keys failed: {status}");
     }
-    let loaded = cluster.resident_bytes(0)?;
+    let loaded = cluster.process(0).resident_bytes()?;
     let seconds = cluster.restart(0)?;
-    let resident = cluster.resident_bytes(0)?;
+    let resident = cluster.process(0).resident_bytes()?;
     let per_key = resident.saturating_sub(empty) as f64 / f64::from(KEYS) - KEY_BYTES;
     println!(
         "a million keys: restart {seconds:.2} s; resident {} MiB after load, {} MiB after restart, \
@@ -109,7 +109,7 @@ fn delete_all(tools: &etcd::Tools, cluster: &Cluster) -> Result<Vec<String>> {
         std::thread::sleep(Duration::from_secs(1));
         waited += Duration::from_secs(1);
         resident = (0..3)
-            .map(|slot| cluster.resident_bytes(slot))
+            .map(|slot| cluster.process(slot).resident_bytes())
             .try_fold(0, |most, bytes| bytes.map(|bytes| most.max(bytes >> 20)))?;
     }
     println!(

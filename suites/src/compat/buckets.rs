@@ -4,13 +4,14 @@
 use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use quorate_support::process::Process;
 use quorate_support::site::Site;
 use quorate_support::{go, http, packages, s3, shell, wait};
 use serde_json::{Value, json};
 use std::fs;
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 const MOTO: &str = "5.2.7";
@@ -18,27 +19,16 @@ const AZURITE: &str = "3.35.0";
 const MEMBER_PORT: u16 = 26_900;
 const SERVER_PORT: u16 = 26_910;
 
-/// An emulator, which is killed when this is dropped.
-struct Emulator(Child);
-
-impl Emulator {
-    fn start(command: &mut Command) -> Result<Self> {
-        let quiet = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null());
-        let emulator = Self(quiet.spawn()?);
-        wait::until("the emulator", Duration::from_mins(2), || {
-            TcpStream::connect(("127.0.0.1", SERVER_PORT)).is_ok()
-        })?;
-        Ok(emulator)
-    }
-}
-
-impl Drop for Emulator {
-    fn drop(&mut self) {
-        drop(self.0.kill().and_then(|()| self.0.wait()));
-    }
+fn start_emulator(command: &mut Command) -> Result<Process> {
+    let quiet = command
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
+    let emulator = Process::spawn(quiet)?;
+    wait::until("the emulator", Duration::from_mins(2), || {
+        TcpStream::connect(("127.0.0.1", SERVER_PORT)).is_ok()
+    })?;
+    Ok(emulator)
 }
 
 /// The emulated cloud bucket that one test backs up to.
@@ -96,7 +86,7 @@ pub fn run(program: &Path) -> Result<()> {
     Ok(fs::remove_dir_all(dir)?)
 }
 
-fn start_moto(endpoint: &str) -> Result<Emulator> {
+fn start_moto(endpoint: &str) -> Result<Process> {
     let venv = go::cache()?.join(format!("moto-{MOTO}"));
     let server = venv.join("bin/moto_server");
     if !server.exists() {
@@ -112,7 +102,7 @@ fn start_moto(endpoint: &str) -> Result<Emulator> {
         shell::run(&venv.join("bin/pip").to_string_lossy(), &args)?;
     }
     let port = SERVER_PORT.to_string();
-    let moto = Emulator::start(Command::new(server).args(["-H", "127.0.0.1", "-p", &port]))?;
+    let moto = start_emulator(Command::new(server).args(["-H", "127.0.0.1", "-p", &port]))?;
     // moto cannot verify Google's tokens, so make the bucket public.
     let resources = ["arn:aws:s3:::backups", "arn:aws:s3:::backups/*"];
     let statement =
@@ -133,7 +123,7 @@ fn start_moto(endpoint: &str) -> Result<Emulator> {
 }
 
 /// Returns the server, and its connection string.
-fn start_azurite(endpoint: &str, secret: &str) -> Result<(Emulator, String)> {
+fn start_azurite(endpoint: &str, secret: &str) -> Result<(Process, String)> {
     let prefix = go::cache()?.join(format!("azurite-{AZURITE}"));
     let server = prefix.join("node_modules/.bin/azurite-blob");
     if !server.exists() {
@@ -154,7 +144,7 @@ fn start_azurite(endpoint: &str, secret: &str) -> Result<(Emulator, String)> {
     command
         .args(flags.split_whitespace())
         .env("AZURITE_ACCOUNTS", format!("test:{key}"));
-    let azurite = Emulator::start(&mut command)?;
+    let azurite = start_emulator(&mut command)?;
     // Creating a container needs a shared key signature of the request.
     let version = "2021-12-02";
     let signed = format!(

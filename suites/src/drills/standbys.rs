@@ -3,16 +3,17 @@
 use super::actions::{copy, entries, run_briefly, take_over};
 use super::model::{Drill, PATIENCE, State};
 use anyhow::{Context, Result, ensure};
+use quorate_support::process::Process;
 use quorate_support::site::Site;
 use quorate_support::{shell, wait};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 
 /// A `snapshot restore --follow`, which is killed when this is dropped.
 pub struct Standby {
-    child: Child,
+    child: Process,
     log: PathBuf,
 }
 
@@ -23,7 +24,10 @@ impl Standby {
         let line = format!("snapshot restore {source} --follow {}", site.identity(0));
         let mut command = drill.command(&line);
         command.stdin(Stdio::null()).stdout(Stdio::null());
-        let child = command.stderr(File::create(&log)?).spawn()?;
+        let child = command
+            .stderr(File::create(&log)?)
+            .spawn()
+            .map(Process::from)?;
         let mut standby = Self { child, log };
         let has_exited = standby.exits_or_logs("Following")?;
         Ok((!has_exited).then_some(standby))
@@ -55,12 +59,6 @@ impl Standby {
             shell::read(&self.log)?
         );
         Ok(true)
-    }
-}
-
-impl Drop for Standby {
-    fn drop(&mut self) {
-        drop(self.child.kill().and_then(|()| self.child.wait()));
     }
 }
 

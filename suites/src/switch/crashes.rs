@@ -1,10 +1,11 @@
 //! Checks that a failed or interrupted attempt leaves exactly one store that accepts writes.
 
-use super::load::{Load, Process, RATE};
+use super::load::{Load, RATE};
 use super::pair::{Pair, TIMEOUT, Tools, await_log, retry};
 use crate::bench::control::leader;
 use anyhow::{Context, Result, ensure};
 use quorate_support::http;
+use quorate_support::process::Process;
 use std::process::Stdio;
 
 #[derive(Clone, Copy, Debug)]
@@ -101,18 +102,17 @@ fn crash(tools: &Tools, stage: &str, victim: Victim) -> Result<String> {
     let direct =
         (stage == "Aborting").then(|| Load::start(tools.client(&pair.etcd.endpoints(), "load", 1)));
     let direct = direct.transpose()?;
-    let mut command = Process(
+    let mut command = Process::spawn(
         pair.command(&line)
             .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()?,
-    );
+            .stderr(Stdio::null()),
+    )?;
     await_log(&pair.ours, leaders[0], 0, &format!("\"stage\":\"{stage}\""))?;
     match victim {
-        Victim::Command => command.0.kill()?,
+        Victim::Command => command.kill()?,
         _ => restart(&mut pair, victim, leaders)?,
     }
-    let has_succeeded = command.0.wait()?.success();
+    let has_succeeded = command.wait()?.success();
     drop(direct);
 
     let ended = retry(|| {

@@ -1,9 +1,10 @@
 //! Makes the mistakes that could give clients two stores, or hold them forever.
 
-use super::load::{Load, Process};
+use super::load::Load;
 use super::pair::{Pair, Tools, await_log, output, retry, urls};
 use anyhow::{Context, Result, ensure};
 use quorate_support::http;
+use quorate_support::process::Process;
 use std::process::{Command, Stdio};
 
 pub fn run(tools: &Tools) -> Result<()> {
@@ -97,11 +98,7 @@ fn stuck_abort(pair: &mut Pair<'_>) -> Result<()> {
     let mut direct = pair.tools.client(&pair.etcd.endpoints(), "load", 1);
     direct.stderr(Stdio::null());
     let _direct = Load::start(direct)?;
-    let _finish = Process(
-        pair.command("switch finish")
-            .stderr(Stdio::null())
-            .spawn()?,
-    );
+    let _finish = Process::spawn(pair.command("switch finish").stderr(Stdio::null()))?;
     await_log(&pair.ours, 0, 0, "Holding")?;
     pair.tools.control(&pair.etcd, "user delete client")?;
     retry(|| pair.tools.control(&pair.ours, "put a b --user=root:secret")).map(drop)

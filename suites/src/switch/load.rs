@@ -1,22 +1,14 @@
 //! Clients that run in the background during a switch.
 
 use anyhow::{Context, Result};
+use quorate_support::process::Process;
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Lines};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 /// The writes per second.
 pub const RATE: i64 = 100;
-
-/// A process that is killed when the value is dropped.
-pub struct Process(pub Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
 
 pub struct Load {
     process: Process,
@@ -25,13 +17,8 @@ pub struct Load {
 
 impl Load {
     pub fn start(mut command: Command) -> Result<Self> {
-        let mut process = Process(
-            command
-                .stdin(Stdio::piped())
-                .stdout(Stdio::piped())
-                .spawn()?,
-        );
-        let mut lines = BufReader::new(process.0.stdout.take().context("it is piped")?).lines();
+        let mut process = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
+        let mut lines = BufReader::new(process.stdout.take().context("it is piped")?).lines();
         lines.next().context("the client has failed to start")??;
         Ok(Self { process, lines })
     }
@@ -39,7 +26,7 @@ impl Load {
     /// Runs for some more seconds, and returns the client's counts. Fails if anything was lost.
     pub fn finish(mut self, seconds: u64) -> Result<Value> {
         std::thread::sleep(Duration::from_secs(seconds));
-        drop(self.process.0.stdin.take());
+        drop(self.process.stdin.take());
         let line = self
             .lines
             .next()

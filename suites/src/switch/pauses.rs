@@ -1,9 +1,10 @@
 //! Measures what clients notice of a switch. It fails if something is lost, and only prints times.
 
-use super::load::{Load, Process, RATE};
+use super::load::{Load, RATE};
 use super::pair::{Pair, Tools, output, urls};
 use anyhow::{Context, Result, ensure};
 use quorate_support::go;
+use quorate_support::process::Process;
 use std::process::{Command, Stdio};
 
 const API_PORT: u16 = 25_500;
@@ -18,7 +19,7 @@ pub fn sizes(tools: &Tools) -> Result<()> {
         let load = Load::start(tools.client(&pair.ours.endpoints(), "load", RATE))?;
         pair.admin("switch finish")?;
         let counts = load.finish(7)?;
-        let peak = pair.ours.peak_resident_bytes(0)?;
+        let peak = pair.ours.process(0).peak_resident_bytes()?;
         println!(
             "switch: {keys} keys: seeded in {seeding:.2?}, with at most {} MiB: {counts}",
             peak >> 20
@@ -79,5 +80,5 @@ fn start_api_server(pair: &Pair<'_>) -> Result<Process> {
     let server = command
         .spawn()
         .context("cannot start kube-apiserver. Run `cargo xtask kube build`")?;
-    Ok(Process(server))
+    Ok(Process::from(server))
 }

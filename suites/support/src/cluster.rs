@@ -2,12 +2,13 @@
 //!
 //! Both start with etcd's static flags, so a comparison runs the same command line against each.
 
+use crate::process::Process;
 use crate::relay::{Link, Relay};
 use crate::{certificates, http, shell, wait};
 use anyhow::{Context, Result, bail, ensure};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 /// How long a member may take to become healthy.
@@ -76,7 +77,7 @@ impl Default for Layout {
 
 /// Running members. Dropping the value kills them and deletes their directory.
 pub struct Cluster {
-    members: [Option<Child>; SLOTS],
+    members: [Option<Process>; SLOTS],
     layout: Layout,
     base_port: u16,
     server: Server,
@@ -231,13 +232,11 @@ impl Cluster {
 
     /// Starts a member's process and does not wait for it. The `flags` override all others.
     pub fn spawn(&mut self, slot: usize, flags: &[String]) -> Result<()> {
-        let log = std::fs::OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(self.data(slot).with_extension("log"))?;
+        let log = self.data(slot).with_extension("log");
         let client_url = self.url(LOOPBACK, self.port(slot));
         let peer_url = self.url(LOOPBACK, self.port(slot) + 1);
-        let child = Command::new(&self.server.program)
+        let mut command = Command::new(&self.server.program);
+        command
             .args(self.server.first)
             .args(self.identity(slot))
             .arg(format!("--listen-client-urls={client_url}"))
@@ -247,13 +246,8 @@ impl Cluster {
             .args(self.tls_flags(slot))
             .args(self.server.more)
             .args(self.flags.split_whitespace())
-            .args(flags)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .with_context(|| format!("cannot start {}", self.server.program.display()))?;
-        self.members[slot] = Some(child);
+            .args(flags);
+        self.members[slot] = Some(Process::spawn_server(&mut command, &log)?);
         Ok(())
     }
 
@@ -293,13 +287,17 @@ impl Cluster {
         self.spawn(3, &flags)
     }
 
-    /// Returns a member's process ID.
+    /// Returns a member's process.
     ///
     /// # Panics
     /// If the member was killed or never started.
+    pub fn process(&self, slot: usize) -> &Process {
+        self.members[slot].as_ref().expect("the member was started")
+    }
+
+    /// Returns the ID of [`Self::process`].
     pub fn pid(&self, slot: usize) -> u32 {
-        let member = self.members[slot].as_ref();
-        member.expect("the member was started").id()
+        self.process(slot).id()
     }
 
     /// Returns a member's exit status, or `None` while it runs.
@@ -313,11 +311,7 @@ impl Cluster {
 
     /// Kills a member with SIGKILL, if it runs.
     pub fn kill(&mut self, slot: usize) {
-        if let Some(mut member) = self.members[slot].take() {
-            // Both calls fail only if the process has already exited.
-            let _ = member.kill();
-            let _ = member.wait();
-        }
+        self.members[slot] = None;
     }
 
     /// Sends SIGTERM to a member, and waits until it has exited with any status.
@@ -400,28 +394,6 @@ impl Cluster {
     pub fn cpu_seconds(&self) -> Result<f64> {
         let running = self.members.iter().flatten();
         running.map(|member| cpu_seconds(member.id())).sum()
-    }
-
-    /// Returns a member's resident memory in bytes.
-    pub fn resident_bytes(&self, slot: usize) -> Result<u64> {
-        self.memory_bytes(slot, "VmRSS:")
-    }
-
-    /// Returns the most resident memory that a member has had, in bytes.
-    pub fn peak_resident_bytes(&self, slot: usize) -> Result<u64> {
-        self.memory_bytes(slot, "VmHWM:")
-    }
-
-    /// Returns the part of a member's resident memory that no file backs, in bytes.
-    pub fn anonymous_bytes(&self, slot: usize) -> Result<u64> {
-        self.memory_bytes(slot, "RssAnon:")
-    }
-
-    fn memory_bytes(&self, slot: usize, field: &str) -> Result<u64> {
-        let status = shell::read(Path::new(&format!("/proc/{}/status", self.pid(slot))))?;
-        let line = status.lines().find_map(|line| line.strip_prefix(field));
-        let kib = line.and_then(|line| line.split_whitespace().next());
-        Ok(kib.context("the process has no memory")?.parse::<u64>()? * 1024)
     }
 }
 

@@ -162,6 +162,13 @@ fn collect(dir: &Path, suffix: &str, found: &mut Vec<PathBuf>) -> Result<()> {
     Ok(())
 }
 
+/// Copies the contents of a directory into `to`, with their owners, permissions and times.
+pub fn copy_dir(from: &Path, to: &Path) -> Result<()> {
+    std::fs::create_dir_all(to)?;
+    let contents = format!("{}/.", from.display());
+    output("cp", &["-a", &contents, &to.to_string_lossy()]).map(drop)
+}
+
 /// `path` relative to the workspace root, for messages.
 pub fn shown(path: &Path) -> String {
     path.strip_prefix(root())

@@ -1,11 +1,12 @@
 //! Runs a cluster of any size whose members can be restored, copied and given a wrong clock.
 
+use crate::process::Process;
 use crate::{shell, wait, wrappers};
 use anyhow::{Context, Result};
-use std::fs::{self, File};
+use std::fs;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 /// The members of one cluster. Member `N` has the data directory `dir/mN`.
@@ -18,7 +19,7 @@ pub struct Site {
     pub port: u16,
     /// Extra flags for every member start, separated by spaces.
     pub flags: String,
-    members: Vec<Option<Child>>,
+    members: Vec<Option<Process>>,
 }
 
 impl Site {
@@ -84,15 +85,12 @@ impl Site {
             self.peer_url(member),
             self.flags
         );
-        let child = Command::new(&self.program)
+        let mut command = Command::new(&self.program);
+        command
             .args(line.split_whitespace())
             .env("LD_PRELOAD", self.dir.join("clock.so"))
-            .env("CLOCK_SHIFT", self.dir.join(format!("m{member}.shift")))
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(File::options().create(true).append(true).open(&log)?)
-            .spawn()?;
-        let child = self.members[member].insert(child);
+            .env("CLOCK_SHIFT", self.dir.join(format!("m{member}.shift")));
+        let child = self.members[member].insert(Process::spawn_server(&mut command, &log)?);
         wait::try_until("the member's port", Duration::from_mins(1), || {
             let has_exited = child.try_wait()?.is_some();
             anyhow::ensure!(
@@ -114,9 +112,7 @@ impl Site {
 
     /// Kills a member with SIGKILL.
     pub fn kill(&mut self, member: usize) {
-        if let Some(mut child) = self.members[member].take() {
-            drop(child.kill().and_then(|()| child.wait()));
-        }
+        self.members[member] = None;
     }
 
     /// Kills every member.
@@ -134,12 +130,6 @@ impl Site {
     /// Returns the path of a member's log.
     pub fn log_path(&self, member: usize) -> PathBuf {
         self.dir.join(format!("m{member}.log"))
-    }
-}
-
-impl Drop for Site {
-    fn drop(&mut self) {
-        self.kill_all();
     }
 }
 

@@ -8,10 +8,11 @@ use super::states::expected::{self, Facts};
 use super::tools::Tools;
 use crate::kube;
 use anyhow::{Context, Result, ensure};
+use quorate_support::process::Process;
 use quorate_support::{shell, wait};
 use serde_json::json;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 const PROMETHEUS_PORT: u16 = 35_190;
@@ -83,7 +84,7 @@ fn install_crd() -> Result<()> {
 }
 
 /// A three-member cluster and its operator process. Dropping this value removes both.
-struct LiveCluster(Child);
+struct LiveCluster(Process);
 
 impl LiveCluster {
     fn start(program: &Path, dir: &Path) -> Result<Self> {
@@ -107,6 +108,7 @@ impl LiveCluster {
             .stdout(Stdio::null())
             .stderr(log)
             .spawn()
+            .map(Process::from)
             .context("cannot start the operator")?;
         let cluster = Self(operator);
         let name = ["-n", NAMESPACE, "kvc/demo", "--timeout=180s"];
@@ -131,8 +133,7 @@ impl Drop for LiveCluster {
         if let Err(error) = deleted.and(kubectl(&namespace)) {
             eprintln!("chart: cannot delete the KvCluster from the test cluster: {error:#}");
         }
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        self.0.end();
     }
 }
 

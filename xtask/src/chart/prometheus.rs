@@ -5,11 +5,12 @@
 use super::alerts::{self, Alert};
 use super::tools::Tools;
 use anyhow::{Context, Result, ensure};
+use quorate_support::process::Process;
 use quorate_support::{http, shell, wait};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 /// The longest time that an alert stays pending before it fires in the test Prometheus.
@@ -50,7 +51,7 @@ impl Period {
 
 /// A running Prometheus server. Dropping this stops it and deletes its directory.
 pub struct Prometheus {
-    child: Child,
+    child: Process,
     dir: PathBuf,
     port: u16,
 }
@@ -83,6 +84,7 @@ impl Prometheus {
             .stdout(Stdio::null())
             .stderr(std::fs::File::create(&log)?)
             .spawn()
+            .map(Process::from)
             .context("cannot start prometheus")?;
         let dir = dir.to_path_buf();
         let server = Self { child, dir, port };
@@ -121,8 +123,7 @@ impl Prometheus {
 
 impl Drop for Prometheus {
     fn drop(&mut self) {
-        // Killing Prometheus fails only if it has already exited.
-        drop(self.child.kill().and_then(|()| self.child.wait()));
+        self.child.end();
         drop(std::fs::remove_dir_all(&self.dir));
     }
 }

@@ -1,10 +1,10 @@
 //! Finds the third-party tools of the chart checks: helm, helm-unittest, kubectl and Prometheus.
 //!
 //! Each comes from the cache or the PATH. A missing one is installed once: helm and kubectl from
-//! conda-forge if possible, Go tools from their modules, and Prometheus from Debian's package.
+//! conda-forge, helm-unittest from its Go module, and Prometheus from Debian's package.
 
 use anyhow::{Context, Result, bail};
-use quorate_support::{conda, go, packages, shell};
+use quorate_support::{conda, go, shell};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -25,21 +25,8 @@ impl Tools {
     pub fn ready() -> Result<Self> {
         let cache = go::cache()?;
         std::fs::create_dir_all(cache.join("bin"))?;
-        let helm = match find_or_conda("helm", "kubernetes-helm", HELM_VERSION, &cache)? {
-            Some(path) => path,
-            None => build(
-                &cache,
-                "helm",
-                "helm.sh/helm/v4",
-                HELM_VERSION,
-                "./cmd/helm",
-            )?,
-        };
+        let helm = find_or_conda("helm", "kubernetes-helm", HELM_VERSION, &cache)?;
         let kubectl = find_or_conda("kubectl", "kubernetes-client", KUBECTL_VERSION, &cache)?;
-        let kubectl = match kubectl {
-            Some(path) => path,
-            None => packages::need("kubectl", "kubernetes-client").map(|()| "kubectl".into())?,
-        };
         let unittest = match find("helm-unittest", &cache) {
             Some(path) => path,
             None => build(
@@ -112,16 +99,12 @@ fn find(name: &str, cache: &Path) -> Option<PathBuf> {
         .find(|file| file.is_file())
 }
 
-fn find_or_conda(
-    name: &str,
-    package: &str,
-    version: &str,
-    cache: &Path,
-) -> Result<Option<PathBuf>> {
-    find(name, cache).map_or_else(
-        || conda::program(package, version, name),
-        |path| Ok(Some(path)),
-    )
+fn find_or_conda(name: &str, package: &str, version: &str, cache: &Path) -> Result<PathBuf> {
+    match find(name, cache) {
+        Some(path) => Ok(path),
+        None => conda::program(package, version, name)?
+            .with_context(|| format!("put {name} or micromamba on the PATH")),
+    }
 }
 
 /// Builds a Go program inside its downloaded module. That honors the module's `replace` directives,

@@ -3,14 +3,15 @@
 use super::super::harness::{Cluster, http, rounds, wait_for};
 use super::super::writers::Writers;
 use super::{Shell, random_key};
+use quorate_support::process::Process;
 use quorate_support::{s3, shell};
 use serde_json::Value;
 use std::fs::File;
 use std::path::PathBuf;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 
 /// A running `snapshot restore --follow`.
-pub(super) struct Standby(Child, PathBuf);
+pub(super) struct Standby(Process, PathBuf);
 
 impl Standby {
     pub fn start(sh: &Shell, url: &str, dir: &str) -> Self {
@@ -21,7 +22,13 @@ impl Standby {
         command
             .stdout(Stdio::piped())
             .stderr(File::create(&log).expect("a log file"));
-        let standby = Self(command.spawn().expect("the binary starts"), log.clone());
+        let standby = Self(
+            command
+                .spawn()
+                .map(Process::from)
+                .expect("the binary starts"),
+            log.clone(),
+        );
         wait_for("the standby", || {
             shell::read(&log).is_ok_and(|it| it.contains("Following"))
         });
@@ -43,12 +50,6 @@ impl Standby {
         let printed = serde_json::from_reader(self.0.stdout.take().expect("a pipe"));
         let status = self.0.wait().expect("it is our child");
         status.success().then(|| printed.expect("JSON"))
-    }
-}
-
-impl Drop for Standby {
-    fn drop(&mut self) {
-        drop(self.0.kill().and_then(|()| self.0.wait()));
     }
 }
 

@@ -82,11 +82,10 @@ fn bucket_failures_never_stop_writes_and_only_long_ones_break_the_backup() {
         sh.path("data").display(),
         port + 1,
     );
-    let node = spawn_node(
+    let _node = spawn_node(
         &Vec::from_iter(flags.split(' ').map(str::to_owned)),
         &sh.path("log"),
     );
-    let _node = scopeguard::guard(node, |mut it| drop(it.kill().and_then(|()| it.wait())));
     wait_serving(port);
     sh.endpoints = format!("127.0.0.1:{port}");
 

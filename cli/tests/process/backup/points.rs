@@ -32,9 +32,7 @@ fn revision_is_restored_with_every_change_of_access_before_the_next_one() {
         port + 1
     );
     let flags = Vec::from_iter(flags.split(' ').map(str::to_owned));
-    let _node = scopeguard::guard(spawn_node(&flags, &sh.path("log")), |mut child| {
-        drop(child.kill().and_then(|()| child.wait()));
-    });
+    let _node = spawn_node(&flags, &sh.path("log"));
     wait_serving(port);
     sh.endpoints = format!("127.0.0.1:{port}");
     sh.ok("backup wait");

@@ -325,13 +325,13 @@ impl TestCluster {
 
     pub(super) fn copy_of(&self, slot: usize) -> PathBuf {
         let copy = self.root.path().join("copy");
-        copy_dir(&self.slots[slot].dir, &copy);
+        quorate_support::shell::copy_dir(&self.slots[slot].dir, &copy).unwrap();
         copy
     }
 
     pub(super) fn restore(&self, slot: usize, copy: &Path) {
         self.wipe(slot);
-        copy_dir(copy, &self.slots[slot].dir);
+        quorate_support::shell::copy_dir(copy, &self.slots[slot].dir).unwrap();
     }
 
     pub(super) fn swap(&self, one: usize, other: usize) {
@@ -643,20 +643,6 @@ fn doors(dir: &Path, gate: &Arc<Gate>) -> Environment {
         disk: Arc::new(GatedDisk::new(dir, gate)),
         clock: Arc::new(SystemClock::new()),
         rng: Box::new(SystemRng::open().unwrap()),
-    }
-}
-
-fn copy_dir(from: &Path, to: &Path) {
-    use std::os::unix::fs::DirBuilderExt;
-    fs::DirBuilder::new().mode(0o700).create(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        let target = to.join(entry.file_name());
-        if entry.file_type().unwrap().is_dir() {
-            copy_dir(&entry.path(), &target);
-        } else {
-            fs::copy(entry.path(), &target).unwrap();
-        }
     }
 }
 

@@ -51,13 +51,6 @@ impl Checks {
         }
         Ok(())
     }
-
-    /// Returns the highest index that any member has committed.
-    pub fn last_committed(&self) -> LogIndex {
-        self.committed
-            .last_key_value()
-            .map_or(LogIndex(0), |(index, _)| *index)
-    }
 }
 
 fn on_quorum(

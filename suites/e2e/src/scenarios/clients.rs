@@ -5,14 +5,15 @@
 use super::Kube;
 use anyhow::{Context, Result, ensure};
 use quorate_support::etcd;
+use quorate_support::process::Process;
 use std::io::{BufRead, BufReader, Lines};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, ChildStdout, Stdio};
+use std::process::{ChildStdout, Stdio};
 
 /// The process of the clients. It ends when its standard input is closed.
 pub struct EtcdClients {
-    process: Child,
+    process: Process,
     output: Lines<BufReader<ChildStdout>>,
 }
 
@@ -29,7 +30,10 @@ impl EtcdClients {
             command.arg("--server-name=localhost");
         }
         let command = command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut process = command.spawn().context("cannot start etcd's clients")?;
+        let mut process = command
+            .spawn()
+            .map(Process::from)
+            .context("cannot start etcd's clients")?;
         let output = process.stdout.take().context("no output")?;
         let mut clients = Self {
             process,
@@ -52,12 +56,5 @@ impl EtcdClients {
 
     fn line(&mut self) -> Result<String> {
         Ok(self.output.next().context("etcd's clients have exited")??)
-    }
-}
-
-impl Drop for EtcdClients {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }

@@ -3,9 +3,9 @@
 use super::cluster::{CONVERGED_MAX, Cluster, condition};
 use super::follow::text;
 use super::namespace::{self, MANIFEST, NAMESPACE};
-use super::recover::copy_dir;
 use super::{Kube, chart};
 use anyhow::{Context, Result, ensure};
+use quorate_support::shell::copy_dir;
 use quorate_support::wait;
 use serde_json::{Value, json};
 use std::path::PathBuf;

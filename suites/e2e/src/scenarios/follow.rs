@@ -6,11 +6,12 @@
 
 use super::Kube;
 use anyhow::{Context, Result, bail};
+use quorate_support::process::Process;
 use quorate_support::wait;
 use serde_json::{Deserializer, Value};
 use std::collections::BTreeMap;
 use std::io::BufReader;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -21,7 +22,7 @@ pub type Objects = BTreeMap<String, Value>;
 pub type Each = Box<dyn FnMut(&str, &Objects) + Send>;
 
 pub struct Follow {
-    kubectl: Child,
+    kubectl: Process,
     reader: Option<JoinHandle<()>>,
     seen: Arc<Mutex<Seen>>,
     what: String,
@@ -45,6 +46,7 @@ impl Follow {
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()
+            .map(Process::from)
             .context("cannot start kubectl")?;
         let output = kubectl.stdout.take().context("a pipe from kubectl")?;
         let seen = Arc::new(Mutex::new(Seen::default()));
@@ -100,8 +102,7 @@ impl Follow {
 
 impl Drop for Follow {
     fn drop(&mut self) {
-        let _ = self.kubectl.kill();
-        let _ = self.kubectl.wait();
+        self.kubectl.end();
         if let Some(reader) = self.reader.take() {
             let _ = reader.join();
         }

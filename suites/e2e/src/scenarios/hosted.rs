@@ -7,11 +7,11 @@ use super::keyspaces::{create_pool, example, wait_for};
 use super::plugin::Plugin;
 use super::tls::Files;
 use anyhow::{Context, Result, ensure};
+use quorate_support::process::Process;
 use quorate_support::wait;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::process::Child;
 
 const NAMESPACE: &str = "hosted";
 const BLOG: &str = "apiVersion: quorate.dev/v1alpha1\nkind: KvKeyspace\nmetadata: {name: blog}\n\
@@ -80,7 +80,7 @@ pub fn control_planes(kube: &Kube) -> Result<()> {
 struct Guest<'a> {
     kube: &'a Kube,
     port: u16,
-    process: Child,
+    process: Process,
 }
 
 impl<'a> Guest<'a> {
@@ -140,7 +140,8 @@ impl<'a> Guest<'a> {
             ])
             .stdout(log.try_clone()?)
             .stderr(log)
-            .spawn()?;
+            .spawn()
+            .map(Process::from)?;
         Ok(Self {
             kube,
             port,
@@ -187,12 +188,5 @@ impl<'a> Guest<'a> {
             Ok(cached == *pods)
         });
         waited.with_context(|| format!("expected {pods:?}, but found {cached:?}"))
-    }
-}
-
-impl Drop for Guest<'_> {
-    fn drop(&mut self) {
-        // Killing the process fails only if it has already exited.
-        let _ = self.process.kill().and_then(|()| self.process.wait());
     }
 }

@@ -8,10 +8,10 @@ use super::writer::Writer;
 use super::{Kube, now, seconds_since};
 use crate::poll;
 use anyhow::{Context, Result, bail, ensure};
+use quorate_support::shell::copy_dir;
 use quorate_support::wait;
 use serde_json::Value;
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
 /// How long a quorum must be missing in this scenario before a recovery begins.
@@ -190,11 +190,4 @@ impl OldDirectory {
         println!("  a data directory of epoch 1 was fenced, and the cluster kept serving");
         Ok(())
     }
-}
-
-pub(super) fn copy_dir(from: &PathBuf, to: &PathBuf) -> Result<()> {
-    let status = Command::new("cp").arg("-a").arg(from).arg(to).status();
-    let status = status.context("cannot start cp")?;
-    ensure!(status.success(), "cp of {} failed", from.display());
-    Ok(())
 }

@@ -5,19 +5,11 @@ use super::cluster::{CONVERGED_MAX, Cluster, condition};
 use super::plugin::Plugin;
 use crate::topology::{Family, Node};
 use anyhow::{Result, ensure};
+use quorate_support::process::Process;
 use quorate_support::{etcd, wait};
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 
 const REMOVAL: &str = r#"{"spec":{"bootstrap":null}}"#;
-
-/// An etcd on the node, which is killed when the value is dropped.
-struct Etcd(Child);
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
 
 fn etcdctl(kube: &Kube, endpoint: &str, line: &str) -> Result<String> {
     let mut command = kube.command(&etcd::oracle()?.etcdctl.to_string_lossy());
@@ -33,14 +25,14 @@ fn etcdctl(kube: &Kube, endpoint: &str, line: &str) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-fn start_etcd(kube: &Kube, url: &str) -> Result<Etcd> {
+fn start_etcd(kube: &Kube, url: &str) -> Result<Process> {
     let mut command = kube.command(&etcd::oracle()?.etcd.to_string_lossy());
     command
         .arg("--data-dir")
         .arg(kube.run().join("tmp").join("old-etcd"));
     command.args(["--listen-client-urls", url, "--advertise-client-urls", url]);
     command.arg("--listen-peer-urls=http://127.0.0.1:2580");
-    let etcd = Etcd(command.stderr(Stdio::null()).spawn()?);
+    let etcd = Process::spawn(command.stderr(Stdio::null()))?;
     wait::until("etcd serves", CONVERGED_MAX, || {
         etcdctl(kube, url, "put key/1 seeded").is_ok()
     })?;

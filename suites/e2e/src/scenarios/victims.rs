@@ -5,9 +5,10 @@ use crate::topology::Node;
 use crate::traces::processes_of;
 use crate::versions;
 use anyhow::{Context, Result, ensure};
+use quorate_support::process::Process;
 use quorate_support::{conda, wait};
 use rustix::process::{Pid, Signal, kill_process};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
 
 /// Kills the program of a pod's container with SIGKILL, and returns its process ID.
@@ -15,11 +16,9 @@ pub fn kill_container(kube: &Kube, pod_uid: &str) -> Result<u32> {
     kill(program_of(kube, pod_uid)?)
 }
 
-/// A tracer that holds up every sync of one process, until this value is dropped.
-pub struct StalledDisk(Child);
-
 /// Stalls the disk of a pod's member.
-pub fn stall_disk(kube: &Kube, pod_uid: &str) -> Result<StalledDisk> {
+/// The syncs continue when the returned tracer is dropped.
+pub fn stall_disk(kube: &Kube, pod_uid: &str) -> Result<Process> {
     let strace = conda::program("strace", versions::STRACE, "strace")?;
     let mut command = Command::new(strace.context("strace is not available")?);
     command.arg(format!("--attach={}", program_of(kube, pod_uid)?));
@@ -28,14 +27,7 @@ pub fn stall_disk(kube: &Kube, pod_uid: &str) -> Result<StalledDisk> {
         "--trace=fsync,fdatasync",
         "--inject=fsync,fdatasync:delay_enter=600s",
     ]);
-    Ok(StalledDisk(command.spawn().context("cannot start strace")?))
-}
-
-impl Drop for StalledDisk {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+    Process::spawn(&mut command)
 }
 
 fn program_of(kube: &Kube, pod_uid: &str) -> Result<u32> {

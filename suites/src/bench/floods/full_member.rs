@@ -39,7 +39,7 @@ impl FullMember {
         generator.set_up(&cluster)?;
         cluster.stop(0)?;
         let template = dir.join("template");
-        copy(&cluster.data(0), &template)?;
+        shell::copy_dir(&cluster.data(0), &template)?;
         Ok(Self { cluster, template })
     }
 
@@ -47,7 +47,7 @@ impl FullMember {
     pub fn reset(&mut self) -> Result<f64> {
         self.cluster.kill(0);
         std::fs::remove_dir_all(self.cluster.data(0))?;
-        copy(&self.template, &self.cluster.data(0))?;
+        shell::copy_dir(&self.template, &self.cluster.data(0))?;
         self.cluster.restart(0)?;
         let used = fullness(&self.cluster)?;
         ensure!(
@@ -87,12 +87,4 @@ fn fullness(cluster: &Cluster) -> Result<f64> {
         value.with_context(|| format!("the member has no metric {name}"))
     };
     Ok(gauge("quorate_memory_state_bytes")? / gauge("quorate_memory_state_limit_bytes")?)
-}
-
-fn copy(from: &Path, to: &Path) -> Result<()> {
-    shell::output(
-        "cp",
-        &["-a", &from.to_string_lossy(), &to.to_string_lossy()],
-    )
-    .map(drop)
 }

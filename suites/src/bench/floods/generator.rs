@@ -4,10 +4,11 @@ use crate::bench::load::figures;
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::Cluster;
 use quorate_support::etcd;
+use quorate_support::process::Process;
 use std::cell::OnceCell;
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{ChildStdout, Command, Stdio};
 
 /// The Go program, which is built when the first selected row needs it.
 #[derive(Default)]
@@ -16,8 +17,8 @@ pub struct Generator {
 }
 
 /// A running client. Dropping the value kills it.
-pub struct Process {
-    child: Child,
+pub struct Running {
+    child: Process,
     lines: Lines<BufReader<ChildStdout>>,
 }
 
@@ -40,7 +41,7 @@ impl Generator {
     }
 
     /// Starts a client with all endpoints, and waits until it has logged in.
-    pub fn start(&self, cluster: &Cluster, args: &str) -> Result<Process> {
+    pub fn start(&self, cluster: &Cluster, args: &str) -> Result<Running> {
         let mut process = self.spawn(&cluster.endpoints(), args)?;
         let line = process.line()?;
         ensure!(line == "begin", "`{args}` printed {line:?}");
@@ -53,16 +54,17 @@ impl Generator {
         Ok(elapsed_ms)
     }
 
-    fn spawn(&self, endpoints: &str, args: &str) -> Result<Process> {
+    fn spawn(&self, endpoints: &str, args: &str) -> Result<Running> {
         let mut child = Command::new(self.program()?)
             .arg(format!("--endpoints={endpoints}"))
             .args(args.split(' '))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
+            .map(Process::from)
             .context("cannot start the flood generator")?;
         let lines = BufReader::new(child.stdout.take().context("no output")?).lines();
-        Ok(Process { child, lines })
+        Ok(Running { child, lines })
     }
 
     fn program(&self) -> Result<&Path> {
@@ -74,7 +76,7 @@ impl Generator {
     }
 }
 
-impl Process {
+impl Running {
     /// Lets a quiet client start its requests.
     pub fn release(&mut self) -> Result<()> {
         let input = self.child.stdin.as_mut().context("no input")?;
@@ -105,13 +107,5 @@ impl Process {
 
     fn line(&mut self) -> Result<String> {
         Ok(self.lines.next().context("the flood generator failed")??)
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // Both calls fail only if the process has already exited.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

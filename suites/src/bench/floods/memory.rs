@@ -69,14 +69,14 @@ fn sample(generator: &Generator, cluster: &Cluster, flood: Flood) -> Result<Usag
     // Many connections reach all of the member's threads. Few keep their own cost out of a leak's.
     let connections = if BUSY.contains(&flood) { 128 } else { 40 };
     let args = format!("--for=3s --connections={connections} {}", flood.command());
-    let before_bytes = cluster.anonymous_bytes(0)?;
+    let before_bytes = cluster.process(0).anonymous_bytes()?;
     let mut peak_bytes = before_bytes;
     let mut flooder = generator.start(cluster, &args)?;
     let totals = std::thread::scope(|scope| {
         let waiter = scope.spawn(|| flooder.totals());
         while !waiter.is_finished() {
             std::thread::sleep(SAMPLE_INTERVAL);
-            peak_bytes = peak_bytes.max(cluster.anonymous_bytes(0)?);
+            peak_bytes = peak_bytes.max(cluster.process(0).anonymous_bytes()?);
         }
         waiter.join().expect("reading a result does not panic")
     })?;

@@ -63,7 +63,7 @@ fn measure(stage: &Stage, pods: u32) -> Result<[f64; 3]> {
     let load_s = fill(&cluster, pods, 1)?.seconds;
     // Half of the first fifth of the pods becomes obsolete, so a fifth of the files is rewritten.
     fill(&cluster, pods / 5, 2)?;
-    let peak_bytes = cluster.peak_resident_bytes(0)?;
+    let peak_bytes = cluster.process(0).peak_resident_bytes()?;
 
     cluster.kill(0);
     evict(&cluster)?;
@@ -90,7 +90,8 @@ fn measure(stage: &Stage, pods: u32) -> Result<[f64; 3]> {
         Ok(integer(&status(&cluster)?["dbSize"]) <= size_max)
     })?;
     let compaction_s = start.elapsed().as_secs_f64();
-    let peak_mib = cluster.peak_resident_bytes(0)?.max(peak_bytes) as f64 / f64::from(1 << 20);
+    let peak_mib =
+        cluster.process(0).peak_resident_bytes()?.max(peak_bytes) as f64 / f64::from(1 << 20);
     println!(
         "{TITLE}: {pods} pods load in {load_s:.0} s, restart in {restart_s:.2} s and compact in \
          {compaction_s:.1} s, with at most {peak_mib:.0} MiB resident"

@@ -1,20 +1,21 @@
 //! Runs a real S3 server, SeaweedFS, for the end-to-end tests and the benchmarks.
 
 use super::{BUCKET, Key};
+use crate::process::Process;
 use crate::{conda, http, shell, wait};
 use anyhow::{Context, Result, bail};
 use serde_json::json;
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 const VERSION: &str = "4.18";
 
 /// A running server, which is killed when this is dropped.
 pub struct Server {
-    process: Child,
+    process: Process,
     /// The URL of the S3 API.
     pub endpoint: String,
     /// Two keys with all permissions, so that a test can rotate from one to the other.
@@ -63,7 +64,7 @@ impl Server {
             .stdout(log.try_clone()?)
             .stderr(log);
         let mut server = Self {
-            process: command.spawn()?,
+            process: Process::spawn(&mut command)?,
             endpoint: plain.clone(),
             keys,
         };
@@ -90,13 +91,6 @@ impl Server {
             Ok(has_volume && is_up(format!("{plain}/status")))
         })?;
         Ok(server)
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        drop(self.process.kill());
-        drop(self.process.wait());
     }
 }
 

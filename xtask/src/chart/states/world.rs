@@ -143,7 +143,10 @@ fn process_facts(cluster: &Cluster, cpu: &mut Vec<(f64, f64)>) -> Result<Facts> 
     let open = std::fs::read_dir(format!("/proc/{pid}/fd"))?.count() as f64;
     let facts = [
         ("cpu", (now.1 - before.1) / (now.0 - before.0)),
-        ("resident_bytes", cluster.resident_bytes(0)? as f64),
+        (
+            "resident_bytes",
+            cluster.process(0).resident_bytes()? as f64,
+        ),
         ("open_files", open / limit),
     ];
     Ok(Facts::from(
