@@ -4,8 +4,8 @@
 mod bursts;
 mod directories;
 mod estimates;
+mod forged_peers;
 mod frames;
-mod hoarders;
 mod http2;
 mod lost_values;
 mod member;
@@ -13,4 +13,4 @@ mod neighbors;
 mod peer;
 mod requests;
 mod resaved;
-mod strangers;
+mod stalled_clients;

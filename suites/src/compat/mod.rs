@@ -14,10 +14,10 @@ mod mask;
 mod moving;
 mod player;
 mod probes;
-mod rest;
 mod round_trip;
 mod runbooks;
 mod script;
+mod settled;
 mod startup;
 mod storage;
 

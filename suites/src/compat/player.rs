@@ -1,8 +1,8 @@
 //! Runs etcdctl against one cluster and returns its masked output.
 
 use super::mask::{self, Added};
-use super::rest;
 use super::script::{self, Command};
+use super::settled;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -194,11 +194,11 @@ impl Player {
     }
 
     fn disquiet(&self, members: &[Member]) -> Option<String> {
-        let asked = rest::asked(members, &self.dead).join(",");
+        let asked = settled::asked(members, &self.dead).join(",");
         match self.plain(&asked, &["endpoint", "status", "-w", "json"]) {
             Ok(text) => {
                 let statuses: Vec<Value> = serde_json::from_str(&text).unwrap_or_default();
-                rest::disquiet(members, &self.dead, &statuses)
+                settled::disquiet(members, &self.dead, &statuses)
             }
             Err(error) => Some(error.to_string()),
         }

@@ -4,11 +4,11 @@ use crate::peer::{HelloRefusal, PeerMessage};
 use quorate_base::feature_level::FeatureLevel;
 mod callers;
 mod codec;
+mod first_contact;
 mod lanes;
 mod limits;
 mod names;
 mod secure;
-mod strangers;
 mod versions;
 
 use super::*;

@@ -1,10 +1,10 @@
 //! Backup to an S3 server, restores after the loss of the namespace, and a standby.
 
-use super::chaos::{Killer, without_lease};
 use super::chart::create_namespace;
 use super::cluster::{CONVERGED_MAX, Cluster, condition, has, plain};
 use super::follow::text;
-use super::life::QUICK;
+use super::lifecycle::QUICK;
+use super::operator_faults::{Killer, without_lease};
 use super::plugin::Plugin;
 use super::{Kube, now, seconds_since};
 use crate::topology::Node;

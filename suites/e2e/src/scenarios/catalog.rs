@@ -1,10 +1,10 @@
 //! The list of scenarios, and the suite that each belongs to.
 
 use super::{
-    backup, cel, chaos, cleanup, copies, diagnostics, drain, fields, fleet, full, hosted, install,
-    keyspaces, kubeadm, leave, life, manifests, manual, mishaps, namespace, nodes, objects,
-    platforms, plugin, pool_restore, production, quota, recover, release, rewind, store, switch,
-    takeover, tls, upgrade, users,
+    backup, cel, cleanup, client_tls, copies, deletion, diagnostics, drain, fields, fleet,
+    full_volumes, hosted, install, interference, keyspaces, kubeadm, lifecycle, manifests, manual,
+    namespace, nodes, objects, operator_faults, platforms, plugin, pool_restore, production, quota,
+    recover, release, rewind, store, takeover, tls, upgrade, users,
 };
 use crate::kube::Kube;
 use anyhow::Result;
@@ -69,7 +69,7 @@ pub const SCENARIOS: &[Scenario] = &[
         run: cel::rules,
     },
     Scenario {
-        name: "ends",
+        name: "harness-cleanup",
         suite: Suite::Short,
         shows: "killing the holder of a second, concurrent run stops all of that run's processes",
         needs: Needs::Node,
@@ -102,22 +102,22 @@ pub const SCENARIOS: &[Scenario] = &[
         suite: Suite::Commit,
         shows: "scaling 3, 5, 3, 1, 3 fails no request of twenty etcd clients, and loses nothing",
         needs: Needs::Operator,
-        run: life::scale,
+        run: lifecycle::scale,
     },
     Scenario {
-        name: "harm",
+        name: "member-failures",
         suite: Suite::Commit,
         shows: "deleted pods, a deleted PVC, a killed leader and a full eviction lose no write",
         needs: Needs::Operator,
-        run: life::harm,
+        run: lifecycle::member_failures,
     },
     Scenario {
-        name: "changes",
+        name: "rolling-update",
         suite: Suite::Short,
         shows: "an update restarts the leader last, manual edits are reverted, a cluster \
             hibernates and wakes",
         needs: Needs::Operator,
-        run: life::changes,
+        run: lifecycle::changes,
     },
     Scenario {
         name: "manual",
@@ -182,14 +182,14 @@ pub const SCENARIOS: &[Scenario] = &[
         suite: Suite::Short,
         shows: "a deleted cluster's volumes are retained, and the printed command adopts them",
         needs: Needs::Operator,
-        run: leave::retain,
+        run: deletion::retain,
     },
     Scenario {
-        name: "leave",
+        name: "deletion",
         suite: Suite::Short,
         shows: "a cluster deleted with its volumes leaves nothing behind",
         needs: Needs::Operator,
-        run: leave::delete_all,
+        run: deletion::delete_all,
     },
     Scenario {
         name: "upgrade",
@@ -199,40 +199,40 @@ pub const SCENARIOS: &[Scenario] = &[
         run: upgrade::helm,
     },
     Scenario {
-        name: "kills",
+        name: "operator-restarts",
         suite: Suite::Short,
         shows: "the operator converges to the same states when it is killed at random moments",
         needs: Needs::Operator,
-        run: chaos::few_kills,
+        run: operator_faults::few_kills,
     },
     Scenario {
-        name: "tells",
+        name: "diagnostics",
         suite: Suite::Faults,
         shows: "kubectl alone shows what is wrong and what to do, in six situations",
         needs: Needs::Operator,
         run: diagnostics::everything,
     },
     Scenario {
-        name: "mishaps",
+        name: "interference",
         suite: Suite::Faults,
         shows: "removed labels, a rejected object and the deletion of all PVCs lose no member \
             and no write",
         needs: Needs::Operator,
-        run: mishaps::by_hand,
+        run: interference::by_hand,
     },
     Scenario {
-        name: "blind",
+        name: "missing-permissions",
         suite: Suite::Faults,
         shows: "an operator that cannot read Secrets reports an unknown state, not a lost quorum",
         needs: Needs::Operator,
-        run: mishaps::blind,
+        run: interference::missing_permissions,
     },
     Scenario {
-        name: "switch",
+        name: "client-encryption",
         suite: Suite::Faults,
         shows: "client TLS is switched on and off under writes, and no client is cut off",
         needs: Needs::Operator,
-        run: switch::client_tls,
+        run: client_tls::on_and_off,
     },
     Scenario {
         name: "takeover",
@@ -242,18 +242,18 @@ pub const SCENARIOS: &[Scenario] = &[
         run: takeover::from_etcd,
     },
     Scenario {
-        name: "two",
+        name: "two-operators",
         suite: Suite::Faults,
         shows: "two concurrent operators without a Lease create one cluster and no extra member",
         needs: Needs::Operator,
-        run: chaos::two_operators,
+        run: operator_faults::two_operators,
     },
     Scenario {
-        name: "hundred",
+        name: "operator-crash-loop",
         suite: Suite::Faults,
         shows: "the operator converges to the same states when it is killed a hundred times",
         needs: Needs::Operator,
-        run: chaos::many_kills,
+        run: operator_faults::many_kills,
     },
     Scenario {
         name: "fleet",
@@ -263,11 +263,11 @@ pub const SCENARIOS: &[Scenario] = &[
         run: fleet::at_rest,
     },
     Scenario {
-        name: "full",
+        name: "full-disks",
         suite: Suite::Faults,
         shows: "members on full volumes start, serve reads, and accept writes after expansion",
         needs: Needs::Operator,
-        run: full::volumes,
+        run: full_volumes::volumes,
     },
     Scenario {
         name: "fields",
@@ -396,6 +396,27 @@ pub const SCENARIOS: &[Scenario] = &[
 /// The scenarios that need only the Kubernetes API, so that they also run with `--kubeconfig`.
 pub const PORTABLE: &[&str] = &["crd", "examples", "cel", "image", "install"];
 
+/// Other names that select a scenario, so that existing commands keep working.
+const ALIASES: &[(&str, &str)] = &[
+    ("ends", "harness-cleanup"),
+    ("harm", "member-failures"),
+    ("changes", "rolling-update"),
+    ("leave", "deletion"),
+    ("kills", "operator-restarts"),
+    ("tells", "diagnostics"),
+    ("mishaps", "interference"),
+    ("blind", "missing-permissions"),
+    ("switch", "client-encryption"),
+    ("hundred", "operator-crash-loop"),
+];
+
+impl Scenario {
+    /// Returns whether `word` is a part of the name, or an alias.
+    pub fn is_selected_by(&self, word: &str) -> bool {
+        self.name.contains(word) || ALIASES.contains(&(word, self.name))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -407,7 +428,7 @@ mod tests {
 
     #[test]
     fn every_commit_installs_scales_and_repairs_a_cluster() {
-        for name in ["install", "scale", "harm", "recover", "manual"] {
+        for name in ["install", "scale", "member-failures", "recover", "manual"] {
             assert_eq!(find(name).unwrap().suite, Suite::Commit, "{name}");
         }
     }
@@ -419,6 +440,16 @@ mod tests {
         let named = calls.flat_map(|rest| rest.split('"').next().unwrap().split(','));
         let named = named.map(|name| Suite::from_str(name, false).unwrap());
         assert_eq!(Vec::from_iter(named), Suite::value_variants());
+    }
+
+    #[test]
+    fn each_alias_selects_exactly_one_scenario() {
+        for (alias, _) in ALIASES {
+            let selected = SCENARIOS
+                .iter()
+                .filter(|scenario| scenario.is_selected_by(alias));
+            assert_eq!(selected.count(), 1, "{alias}");
+        }
     }
 
     #[test]

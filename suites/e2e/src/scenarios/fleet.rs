@@ -1,7 +1,7 @@
 //! Runs many clusters concurrently. None may delay another, and idle clusters must cost little.
 
 use super::cluster::{self, Cluster, plain};
-use super::{Kube, chart, now, seconds_since, victims};
+use super::{Kube, chart, containers, now, seconds_since};
 use anyhow::{Context, Result, ensure};
 use quorate_support::wait;
 use serde_json::Value;
@@ -115,11 +115,11 @@ fn wait_for(
 fn measure(kube: &Kube) -> Result<()> {
     let deadline = now() + SETTLED_MAX;
     loop {
-        let before = (writes(kube)?, victims::operator_usage(kube)?);
+        let before = (writes(kube)?, containers::operator_usage(kube)?);
         let start = now();
         wait::until("a minute is over", REST * 2, || now() - start >= REST)?;
         let seconds = seconds_since(start);
-        let after = (writes(kube)?, victims::operator_usage(kube)?);
+        let after = (writes(kube)?, containers::operator_usage(kube)?);
         let written: Vec<String> = before
             .0
             .iter()

@@ -9,31 +9,33 @@ mod cel;
 mod cel_backup;
 mod cel_cases;
 mod cel_fields;
-mod chaos;
 mod chart;
 mod cleanup;
+mod client_tls;
 mod clients;
 mod cluster;
+mod containers;
 mod copies;
+mod deletion;
 mod diagnostics;
 mod drain;
 mod fields;
 mod fleet;
 mod follow;
-mod full;
+mod full_volumes;
 mod hosted;
 mod install;
+mod interference;
 mod keyspaces;
 mod kubeadm;
-mod leave;
-mod life;
+mod lifecycle;
 mod load;
 mod manifests;
 mod manual;
-mod mishaps;
 mod namespace;
 mod nodes;
 mod objects;
+mod operator_faults;
 mod platforms;
 mod plugin;
 mod pool_restore;
@@ -44,12 +46,10 @@ mod recover;
 mod release;
 mod rewind;
 mod store;
-mod switch;
 mod takeover;
 mod tls;
 mod upgrade;
 mod users;
-mod victims;
 mod writer;
 
 use crate::kube::Kube;
@@ -103,7 +103,7 @@ pub fn test(options: &Options) -> Result<()> {
     if options.list || chosen.is_empty() {
         for scenario in SCENARIOS {
             let suite = format!("{:?}", scenario.suite).to_lowercase();
-            println!("{:<12} {suite:<9} {}", scenario.name, scenario.shows);
+            println!("{:<19} {suite:<9} {}", scenario.name, scenario.shows);
         }
         if chosen.is_empty() {
             bail!("no scenario's name contains {:?}", options.only);
@@ -184,7 +184,7 @@ fn choose(options: &Options) -> Vec<&'static Scenario> {
             options.suite.contains(&scenario.suite)
         } else if !options.only.is_empty() {
             let mut parts = options.only.split(',');
-            parts.any(|part| scenario.name.contains(part))
+            parts.any(|part| scenario.is_selected_by(part))
         } else if options.kubeconfig.is_some() {
             PORTABLE.contains(&scenario.name)
         } else {
@@ -209,9 +209,9 @@ fn run_all(kube: &Kube, chosen: &[&Scenario]) -> Result<()> {
         let result = shell::with_progress(&what, || (scenario.run)(kube));
         let seconds = seconds_since(start);
         match result {
-            Ok(()) => println!("{:<10} ok      {seconds:6.1} s", scenario.name),
+            Ok(()) => println!("{:<19} ok      {seconds:6.1} s", scenario.name),
             Err(error) => {
-                println!("{:<10} FAILED  {seconds:6.1} s", scenario.name);
+                println!("{:<19} FAILED  {seconds:6.1} s", scenario.name);
                 eprintln!("  expected: {}\n  {error:#}", scenario.shows);
                 failed.push(scenario.name);
             }

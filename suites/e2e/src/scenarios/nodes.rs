@@ -4,9 +4,9 @@
 use super::chart::{SYSTEM, scale_operator};
 use super::cluster::{CONVERGED_MAX, Cluster, condition, plain};
 use super::follow::text;
-use super::life::{QUICK, delete_pod};
+use super::lifecycle::{QUICK, delete_pod};
 use super::load::{Allowed, UnderLoad, gaps_judged};
-use super::{Kube, now, on_topology, seconds_since, victims};
+use super::{Kube, containers, now, on_topology, seconds_since};
 use crate::topology::Topology;
 use anyhow::{Context, Result, ensure};
 use quorate_support::wait;
@@ -118,7 +118,7 @@ fn stall_disk(cluster: &Cluster) -> Result<()> {
         .find(|(name, _)| *name != leader)
         .context("no follower")?;
     ensure!(cluster.may_evict(&leader)?, "the budget is already used up");
-    let stalled = victims::stall_disk(cluster.kube(), &pod.uid)?;
+    let stalled = containers::stall_disk(cluster.kube(), &pod.uid)?;
     let start = now();
     let limit = if gaps_judged() {
         PROTECTED_MAX
@@ -147,7 +147,7 @@ fn lose_node(cluster: &Cluster) -> Result<()> {
         .find(|node| !operator.contains(&node.name()))
         .context("no extra node")?;
     let before = column(&cluster.object(), "memberId");
-    victims::power_off(kube, node)?;
+    containers::power_off(kube, node)?;
     cluster.wait(
         "a member is reported as not ready",
         CONVERGED_MAX,

@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, plain};
 use super::follow::text;
 use super::writer::Writer;
-use super::{Kube, install, life, on_topology};
+use super::{Kube, install, lifecycle, on_topology};
 use crate::topology::{Stack, Topology};
 use anyhow::{Result, ensure};
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 fn install_and_scale(kube: &Kube) -> Result<()> {
     install::first_cluster(kube)?;
-    life::scale(kube)
+    lifecycle::scale(kube)
 }
 
 pub fn ipv6(outer: &Kube) -> Result<()> {

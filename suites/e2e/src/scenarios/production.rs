@@ -6,7 +6,7 @@
 //! Must not know: how certificates rotate, which `tls` covers.
 
 use super::cluster::{CONVERGED_MAX, Cluster, condition};
-use super::life::delete_with_claim;
+use super::lifecycle::delete_with_claim;
 use super::tls::{Client, Files};
 use super::{Kube, now, seconds_since};
 use anyhow::{Result, ensure};

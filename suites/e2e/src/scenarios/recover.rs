@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, condition, has, plain};
 use super::follow::text;
-use super::life::delete_pod;
+use super::lifecycle::delete_pod;
 use super::plugin::Plugin;
 use super::writer::Writer;
 use super::{Kube, now, seconds_since};

@@ -3,8 +3,8 @@
 //! The API server and the controller manager are not restarted. Their caches hold changes that the
 //! restore has undone, so they converge only if the store makes them list everything again.
 
+use super::containers::kill_store;
 use super::store::{leader, quorate};
-use super::victims::kill_store;
 use super::{Kube, now, seconds_since};
 use crate::processes::MEMBERS;
 use crate::traces::processes_of;

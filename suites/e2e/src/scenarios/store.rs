@@ -1,6 +1,6 @@
 //! Runs a second Kubernetes cluster that stores its state in three Quorate members.
 
-use super::victims::kill_store;
+use super::containers::kill_store;
 use super::writer::ask;
 use super::{Kube, now, seconds_since};
 use crate::processes::{MEMBERS, PLAIN_API_PORT};

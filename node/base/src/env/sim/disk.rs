@@ -16,7 +16,7 @@
 //! Caveat: if a sector has several unsynced writes, only the last one can survive.
 
 mod crash;
-mod door;
+mod directory;
 mod file;
 
 use super::tape::Tape;

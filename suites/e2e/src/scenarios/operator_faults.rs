@@ -2,9 +2,9 @@
 //! operators. It must reach the same states, bootstrap once, and gain no extra member.
 
 use super::cluster::plain;
-use super::life::{self, QUICK};
+use super::lifecycle::{self, QUICK};
 use super::load::{Allowed, UnderLoad};
-use super::{Kube, chart, now, seconds_since, victims};
+use super::{Kube, chart, containers, now, seconds_since};
 use crate::poll;
 use anyhow::{Result, anyhow, ensure};
 use std::sync::Arc;
@@ -36,17 +36,17 @@ fn under_kills(kube: &Kube, namespace: &str, kills: usize) -> Result<()> {
         let killer = Killer::start(kube)?;
         let start = now();
         // Always run the scaling steps once, even if few kills are needed.
-        life::scale_all(&load)?;
+        lifecycle::scale_all(&load)?;
         while killer.kills() < kills {
-            load.step("change a resource", 3, Allowed::ONE_DOWN, life::update)?;
+            load.step("change a resource", 3, Allowed::ONE_DOWN, lifecycle::update)?;
             if killer.kills() < kills {
-                life::harm_all(kube, &load)?;
+                lifecycle::harm_all(kube, &load)?;
             }
             if killer.kills() < kills {
-                life::changes_all(&load)?;
+                lifecycle::changes_all(&load)?;
             }
             if killer.kills() < kills {
-                life::scale_all(&load)?;
+                lifecycle::scale_all(&load)?;
             }
         }
         let done = killer.stop()?;
@@ -64,10 +64,10 @@ fn under_kills(kube: &Kube, namespace: &str, kills: usize) -> Result<()> {
 pub fn two_operators(kube: &Kube) -> Result<()> {
     without_lease(kube, 2, || {
         let load = UnderLoad::create(kube, "two", &plain("two", 3, QUICK), 3)?;
-        life::scale_all(&load)?;
-        load.step("change a resource", 3, Allowed::ONE_DOWN, life::update)?;
+        lifecycle::scale_all(&load)?;
+        load.step("change a resource", 3, Allowed::ONE_DOWN, lifecycle::update)?;
         load.step("delete PVC and pod 1", 3, Allowed::ONE_DOWN, |cluster| {
-            life::delete_with_claim(cluster, 1)
+            lifecycle::delete_with_claim(cluster, 1)
         })?;
         load.clear()
     })
@@ -104,7 +104,7 @@ impl Killer {
             let mut moments = RandomPauses(u64::from(std::process::id()) << 32 | 1);
             while !stopped.load(Ordering::Relaxed) {
                 std::thread::sleep(moments.next());
-                let killed = victims::kill_operators(&kube)?;
+                let killed = containers::kill_operators(&kube)?;
                 if killed == 0 {
                     // No operator is running yet, so wait for its replacement to start.
                     poll();

@@ -42,13 +42,13 @@ pub async fn start_as(config: NodeConfig) -> Node {
 }
 
 /// A node and a connection to it.
-pub struct Lone {
+pub struct SingleNode {
     pub node: Node,
     pub channel: Channel,
     pub data: TempDir,
 }
 
-impl Lone {
+impl SingleNode {
     pub async fn new() -> Self {
         Self::within(TempDir::new().expect("room for a directory")).await
     }

@@ -3,7 +3,7 @@
 use super::cluster::{CONVERGED_MAX, Cluster, Pod, condition, plain};
 use super::follow::text;
 use super::load::{Allowed, UnderLoad};
-use super::{Kube, victims};
+use super::{Kube, containers};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_support::wait;
 use serde_json::Value;
@@ -31,7 +31,7 @@ pub fn scale_all(load: &UnderLoad) -> Result<()> {
     Ok(())
 }
 
-pub fn harm(kube: &Kube) -> Result<()> {
+pub fn member_failures(kube: &Kube) -> Result<()> {
     let load = UnderLoad::create(kube, "harm", &plain("harm", 3, ""), 3)?;
     harm_all(kube, &load)?;
     load.clear()
@@ -162,7 +162,7 @@ pub fn kill_leader(kube: &Kube, cluster: &Cluster) -> Result<()> {
         .get(&leader)
         .context("the leader has no pod")?
         .clone();
-    victims::kill_container(kube, &old.uid)?;
+    containers::kill_container(kube, &old.uid)?;
     cluster.wait_pods("the container has started again", POD_MAX, |pods| {
         pods.get(&leader)
             .is_some_and(|pod| pod.uid == old.uid && pod.restarts > old.restarts)

@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 const REPLICAS: usize = 3;
 
 /// Enables TLS, rejects plaintext clients, allows them again, and disables TLS.
-pub fn client_tls(kube: &Kube) -> Result<()> {
+pub fn on_and_off(kube: &Kube) -> Result<()> {
     let manifest = plain("changing", REPLICAS, "");
     let mut load = UnderLoad::create(kube, "switched", &manifest, REPLICAS)?;
     let folder = kube.run().join("tmp").join("switch");

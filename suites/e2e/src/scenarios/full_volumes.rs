@@ -4,7 +4,7 @@
 use super::cluster::{CONVERGED_MAX, Cluster, condition, plain};
 use super::follow::text;
 use super::writer::ask;
-use super::{Kube, life, now};
+use super::{Kube, lifecycle, now};
 use crate::poll;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde_json::Value;
@@ -43,7 +43,7 @@ pub fn volumes(kube: &Kube) -> Result<()> {
     in_network(kube, move || Client::new(address).verify(kept))?;
     let none = in_network(kube, move || Client::new(address).fill())?;
     ensure!(none == 0, "{none} writes were accepted on a full disk");
-    life::grow(&cluster, "256Mi")?;
+    lifecycle::grow(&cluster, "256Mi")?;
     in_network(kube, move || {
         let mut client = Client::new(address);
         client.put_until_taken(kept)?;

@@ -4,7 +4,7 @@
 use super::Kube;
 use super::cluster::{CONVERGED_MAX, Cluster, condition, has, plain};
 use super::follow::text;
-use super::life::delete_with_claim;
+use super::lifecycle::delete_with_claim;
 use super::load::{Allowed, UnderLoad};
 use anyhow::{Result, ensure};
 use quorate_support::wait;
@@ -91,7 +91,7 @@ fn delete_claims(cluster: &Cluster) -> Result<()> {
 
 /// Revokes the operator's access to Secrets, so that it cannot query members over TLS. It must
 /// report an unknown state, not a lost quorum.
-pub fn blind(kube: &Kube) -> Result<()> {
+pub fn missing_permissions(kube: &Kube) -> Result<()> {
     let manifest = plain("unseen", 3, "").replace("Disabled", "OperatorManaged");
     let cluster = Cluster::create_faulty(kube, "blind", &manifest)?;
     cluster.wait_converged(3)?;
