@@ -4,7 +4,7 @@
 use super::{Checks, Hosts, is_quorum};
 use crate::core::machine::fingerprint;
 use crate::violation::{Violation, ensure};
-use quorate_raft::{EntryId, LogIndex, MemberId, Membership, RoleKind};
+use quorate_raft::{EntryId, MemberId, Membership, RoleKind};
 
 impl Checks {
     /// Checks the entries that a member has committed since the last check.
