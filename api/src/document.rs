@@ -139,7 +139,7 @@ fn is_kept(word: &str) -> bool {
         || word.len() <= 15 && !word.contains(['e', 'E'])
         || word
             .parse::<Number>()
-            .is_ok_and(|it| it.to_string() == word)
+            .is_ok_and(|number| number.to_string() == word)
 }
 
 /// Returns an upper bound for the total indentation, in spaces, when this JSON is displayed as JSON

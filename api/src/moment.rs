@@ -106,10 +106,10 @@ fn parse(text: &str, local_zone: impl FnOnce() -> TimeZone, now: Timestamp) -> O
 fn written(text: &str, local_zone: impl FnOnce() -> TimeZone, now: Timestamp) -> Option<Timestamp> {
     let words = text
         .split([' ', ','])
-        .filter(|it| !it.is_empty() && !WEEKDAYS.contains(it));
-    let mut words = Some(Vec::from_iter(words)).filter(|it| !it.is_empty())?;
+        .filter(|word| !word.is_empty() && !WEEKDAYS.contains(word));
+    let mut words = Some(Vec::from_iter(words)).filter(|words| !words.is_empty())?;
     // Remove all UTC offsets. Go prints the offset twice for a zone without a name.
-    let offsets = Vec::from_iter(words.extract_if(1.., |it| it.starts_with(['+', '-'])));
+    let offsets = Vec::from_iter(words.extract_if(1.., |word| word.starts_with(['+', '-'])));
     let offset = offsets.first();
     let is_name = |word: &mut &str| word.len() > 2 && word.bytes().all(|c| c.is_ascii_uppercase());
     let name = words.extract_if(1.., is_name).next();
@@ -150,7 +150,7 @@ fn written(text: &str, local_zone: impl FnOnce() -> TimeZone, now: Timestamp) ->
         return found.unambiguous().ok();
     };
     let mut both = [found.earlier(), found.later()].into_iter().flatten();
-    both.find(|it| zone.to_offset_info(*it).abbreviation() == name)
+    both.find(|time| zone.to_offset_info(*time).abbreviation() == name)
 }
 
 /// Formats milliseconds since 1970 as a UTC timestamp.

@@ -167,7 +167,7 @@ pub fn check_endpoints(endpoints: &[String]) -> Result<(), String> {
     let is_url = |url: &String| {
         let parsed = Endpoint::parse(url);
         url.len() <= ENDPOINT_BYTES_MAX
-            && parsed.is_ok_and(|it| it.is_secure().is_some() && !url.ends_with('/'))
+            && parsed.is_ok_and(|endpoint| endpoint.is_secure().is_some() && !url.ends_with('/'))
     };
     if endpoints.len() > PARTITIONS_MAX || !endpoints.iter().all(is_url) {
         return Err(format!(
@@ -187,8 +187,11 @@ pub fn check_prefixes(partitions: &[Partition]) -> Result<(), String> {
              bytes"
         ));
     }
-    if let Some(pair) = prefixes.windows(2).find(|it| it[1].0.starts_with(it[0].0)) {
-        let [short, long] = [pair[0].0, pair[1].0].map(|it| it.escape_ascii());
+    if let Some(pair) = prefixes
+        .windows(2)
+        .find(|pair| pair[1].0.starts_with(pair[0].0))
+    {
+        let [short, long] = [pair[0].0, pair[1].0].map(|prefix| prefix.escape_ascii());
         return Err(format!(
             "the prefix \"{short}\" contains the prefix \"{long}\"; remove one of them"
         ));

@@ -75,9 +75,10 @@ const FLAGS: [(&str, &str); 8] = [
 /// Returns the message to print instead of clap's, if the error comes from an etcdctl habit.
 pub fn hint(error: &clap::Error) -> Option<String> {
     let context = |kind| error.get(kind).map(ToString::to_string);
-    let is_member_add = context(ContextKind::Usage).is_some_and(|it| it.contains(" member add "));
+    let is_member_add =
+        context(ContextKind::Usage).is_some_and(|usage| usage.contains(" member add "));
     if is_member_add && error.kind() == ErrorKind::UnknownArgument {
-        let name = context(ContextKind::InvalidArg).filter(|it| !it.starts_with('-'));
+        let name = context(ContextKind::InvalidArg).filter(|argument| !argument.starts_with('-'));
         if let Some(name) = name {
             let tip = "omit the name; a member takes its name from --name when it starts";
             return Some(message("unexpected argument", &printable(&name), tip));

@@ -85,7 +85,8 @@ fn listen() -> std::io::Result<()> {
     let runtime = builder.enable_io().build()?;
     let registered = {
         let _entered = runtime.enter();
-        signal(SignalKind::interrupt()).and_then(|it| Ok((it, signal(SignalKind::terminate())?)))
+        signal(SignalKind::interrupt())
+            .and_then(|interrupt| Ok((interrupt, signal(SignalKind::terminate())?)))
     };
     let (mut interrupt, mut terminate) = match registered {
         Ok(signals) => signals,

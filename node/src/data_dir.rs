@@ -96,7 +96,7 @@ pub(crate) fn is_being_read(dir: &Path, error: &RunError) -> bool {
     };
     // A member on a full disk may have been unable to record its process ID.
     let has_no_member =
-        || File::open(dir.join("lock")).is_ok_and(|it| it.try_lock_shared().is_ok());
+        || File::open(dir.join("lock")).is_ok_and(|lock| lock.try_lock_shared().is_ok());
     matches!(error, quorate_storage::Error::Locked { holder: None, .. }) && has_no_member()
 }
 
@@ -149,7 +149,7 @@ pub(crate) fn guard(disk: &dyn Disk) {
 /// Removes the group and other permissions that a kubelet adds for `fsGroup` at each mount. A
 /// directory that also holds unrelated files is left unchanged, because other users may need them.
 pub(crate) fn restrict(dir: &Path) {
-    let mode = fs::metadata(dir).map_or(0, |it| it.permissions().mode() & 0o7777);
+    let mode = fs::metadata(dir).map_or(0, |metadata| metadata.permissions().mode() & 0o7777);
     if mode & 0o077 == 0 {
         return;
     }

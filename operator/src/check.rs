@@ -25,7 +25,7 @@ pub struct Checked {
 pub fn check(file: &str, text: &str, settings: SettingsCheck) -> Result<Checked, String> {
     let mut keyspaces = Vec::new();
     let mut warnings = Vec::new();
-    for keyspace in manifest::keyspaces(file, text).map_err(|it| it.to_string())? {
+    for keyspace in manifest::keyspaces(file, text).map_err(|error| error.to_string())? {
         let name = keyspace.name_any();
         let partitions = keyspace::validate(&keyspace)
             .map_err(|why| format!("{file}: KvKeyspace {:?}: {why}", excerpt(&name)))?;
@@ -42,7 +42,7 @@ pub fn check(file: &str, text: &str, settings: SettingsCheck) -> Result<Checked,
             )
         })
     };
-    let parsed = manifest::clusters(file, text).map_err(|it| it.to_string())?;
+    let parsed = manifest::clusters(file, text).map_err(|error| error.to_string())?;
     let clusters = if parsed.len() > 1 || !keyspaces.is_empty() {
         parsed.iter().map(validated).collect::<Result<_, _>>()?
     } else {

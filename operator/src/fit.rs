@@ -28,7 +28,10 @@ const QUOTA_BYTES_MAX: u64 = 2 << 30;
 impl Usage {
     /// Returns what the ready members report. While none is ready, the last report stands.
     pub fn of(nodes: &BTreeMap<Slot, Seen<NodeView>>, record: &Record) -> Option<Usage> {
-        let ready = nodes.values().filter_map(Seen::known).filter(|it| it.ready);
+        let ready = nodes
+            .values()
+            .filter_map(Seen::known)
+            .filter(|node| node.ready);
         let ready = Vec::from_iter(ready);
         if ready.is_empty() {
             return record.last_usage;
@@ -37,12 +40,12 @@ impl Usage {
             ready.iter().filter_map(|it| value(it)).max().unwrap_or(0)
         };
         Some(Usage {
-            memory_needed_bytes: highest(|it| Some(it.memory?.needed_bytes)),
-            memory_limit_bytes: highest(|it| {
-                Some(it.memory?.limit_bytes.max(it.memory?.start_limit_bytes))
+            memory_needed_bytes: highest(|node| Some(node.memory?.needed_bytes)),
+            memory_limit_bytes: highest(|node| {
+                Some(node.memory?.limit_bytes.max(node.memory?.start_limit_bytes))
             }),
-            in_use_bytes: highest(|it| Some(it.storage?.in_use_bytes)),
-            quota_bytes: highest(|it| Some(it.storage?.quota_bytes)),
+            in_use_bytes: highest(|node| Some(node.storage?.in_use_bytes)),
+            quota_bytes: highest(|node| Some(node.storage?.quota_bytes)),
         })
     }
 
@@ -59,7 +62,7 @@ impl Usage {
 /// Returns the spec with every memory limit raised to at least `limit_bytes`.
 pub fn with_memory(spec: &KvClusterSpec, limit_bytes: u64) -> KvClusterSpec {
     let raise = |limit: &mut String, read: fn(&str) -> Option<u64>| {
-        if read(limit).is_some_and(|it| it > 0 && it < limit_bytes) {
+        if read(limit).is_some_and(|bytes| bytes > 0 && bytes < limit_bytes) {
             *limit = limit_bytes.to_string();
         }
     };
@@ -132,8 +135,8 @@ impl Sizes {
     /// Returns the wanted quota, unless that would lower it below the stored data.
     pub fn quota(&self, usage: Option<Usage>, capacities: impl IntoIterator<Item = u64>) -> Quota {
         let wanted = self.wanted_quota(capacities);
-        let present = usage.map_or(0, |it| it.quota_bytes);
-        let in_use = usage.map_or(0, |it| it.in_use_bytes);
+        let present = usage.map_or(0, |usage| usage.quota_bytes);
+        let in_use = usage.map_or(0, |usage| usage.in_use_bytes);
         if wanted >= present || wanted > in_use {
             return Quota {
                 bytes: wanted,

@@ -26,8 +26,9 @@ impl Common {
             return;
         };
         let end = entries.last().map_or(prev, |entry| entry.id);
-        let shared =
-            entries.partition_point(|it| it.id.index <= theirs.index && it.id.term <= theirs.term);
+        let shared = entries.partition_point(|entry| {
+            entry.id.index <= theirs.index && entry.id.term <= theirs.term
+        });
         prev = entries[..shared].last().map_or(prev, |entry| entry.id);
         let mut bytes = 0;
         let fits = |entry: &Entry| {

@@ -31,7 +31,10 @@ pub fn run(name: &str) -> Result<()> {
         shell::shown(&archive)
     );
     let release = RELEASES.into_iter().find(|release| release.fixture == name);
-    let program = release.map_or_else(|| Ok(cluster::quorate()?.program), |it| it.program())?;
+    let program = release.map_or_else(
+        || Ok(cluster::quorate()?.program),
+        |release| release.program(),
+    )?;
     let server = Server {
         name: "quorate",
         program,

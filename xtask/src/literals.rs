@@ -36,12 +36,15 @@ pub fn find(code: &str) -> Vec<Literal<'_>> {
     while let Some(skipped) = code[at..].find(['/', '\'', '"']) {
         at += skipped;
         let rest = &code[at..];
-        let through = |end: &str| rest.find(end).map_or(rest.len(), |it| it + end.len());
+        let through = |end: &str| rest.find(end).map_or(rest.len(), |at| at + end.len());
         at += if rest.starts_with("//") {
             through("\n")
         } else if rest.starts_with("/*") {
             through("*/")
-        } else if let Some(quoted) = ["'\"'", "'\\\"'"].iter().find(|it| rest.starts_with(**it)) {
+        } else if let Some(quoted) = ["'\"'", "'\\\"'"]
+            .iter()
+            .find(|quoted| rest.starts_with(**quoted))
+        {
             quoted.len()
         } else if let Some(inside) = rest.strip_prefix('"') {
             let Some(length) = length(&code[..at], inside) else {

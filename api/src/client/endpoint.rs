@@ -45,7 +45,7 @@ impl Endpoint {
         const FORMS: &str = "use host:port, http://host:port or https://host:port";
         if text
             .strip_prefix("unix://")
-            .is_some_and(|it| !it.is_empty())
+            .is_some_and(|path| !path.is_empty())
         {
             let host = text.to_owned();
             let port = None;
@@ -90,7 +90,8 @@ impl Endpoint {
 
     /// Returns the address, with its scheme if it has one.
     pub fn url(&self) -> String {
-        self.secure.map_or(self.to_string(), |it| self.url_or(it))
+        self.secure
+            .map_or(self.to_string(), |is_secure| self.url_or(is_secure))
     }
 
     /// Returns the address with a scheme. If it has none, `secure` selects `https` or `http`.

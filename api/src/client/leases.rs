@@ -62,7 +62,7 @@ impl Client {
             let sent = Instant::now();
             let request = LeaseGrantRequest { id: 0, ttl };
             let granted = lease(connection).lease_grant(request).await?;
-            Ok(granted.map(|it| Lease::new(it.id, it.ttl, sent)))
+            Ok(granted.map(|lease| Lease::new(lease.id, lease.ttl, sent)))
         };
         self.mutate(grant).await
     }
@@ -126,7 +126,7 @@ impl Client {
     pub(super) fn not_renewed(&self, id: i64, cause: Option<Error>) -> Error {
         let cause = cause.map_or(
             "no quorum responded, or this process was paused".into(),
-            |it| it.to_string(),
+            |cause| cause.to_string(),
         );
         let what = format!("could not be renewed within its TTL, and may have expired ({cause})");
         self.lease_lost(id, &what)

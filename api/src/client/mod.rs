@@ -124,7 +124,7 @@ impl Client {
         Self::new(&Options {
             endpoints: endpoints
                 .split(',')
-                .map(|it| it.trim().to_owned())
+                .map(|endpoint| endpoint.trim().to_owned())
                 .collect(),
             ..Options::default()
         })
@@ -322,7 +322,9 @@ impl Client {
                 Err(error) if self.retries => error,
                 result => return result,
             };
-            let has_moved = error.status().map_or(Ok(false), |it| self.follow(it))?;
+            let has_moved = error
+                .status()
+                .map_or(Ok(false), |status| self.follow(status))?;
             let may_retry = has_moved || cluster.may_succeed_later(access, &error);
             let was_not_sent = matches!(error, Error::Unreachable { .. });
             if deadline.left().is_zero() && (may_retry || was_not_sent) {

@@ -37,7 +37,7 @@ pub struct Context {
 fn path() -> Option<PathBuf> {
     let variable = |name| {
         std::env::var_os(name)
-            .filter(|it| !it.is_empty())
+            .filter(|value| !value.is_empty())
             .map(PathBuf::from)
     };
     let folder = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")));
@@ -56,7 +56,7 @@ impl Contexts {
             ))
         };
         let mut bytes = Vec::new();
-        match File::open(&path).and_then(|it| it.take(BYTES_MAX + 1).read_to_end(&mut bytes)) {
+        match File::open(&path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes)) {
             Ok(len) if len as u64 > BYTES_MAX => {
                 Err(wrong(format!("it is longer than {BYTES_MAX} bytes")))
             }

@@ -57,7 +57,7 @@ impl Client {
         if let Some((name, password)) = common.login.credentials(common.context.as_deref())? {
             api = api.with_login(&name, &password);
         }
-        if std::env::var_os(ROUTING_VARIABLE).is_some_and(|it| it == "off") {
+        if std::env::var_os(ROUTING_VARIABLE).is_some_and(|value| value == "off") {
             api = api.without_routing();
         }
         Ok(Client::of(&api.with_timeout(common.client_timeout())))

@@ -93,7 +93,7 @@ pub async fn complete(tree: &Command, line: &str) -> Vec<String> {
     let mut cli = tree.clone();
     cli.build();
     let (command, argument) = place(&cli, words.get(1..).unwrap_or_default());
-    let name = argument.and_then(|it| Some(it.get_value_names()?.first()?.as_str()));
+    let name = argument.and_then(|argument| Some(argument.get_value_names()?.first()?.as_str()));
     let mut found: Vec<String> = match (argument, name) {
         _ if word.starts_with('-') && command.get_name() == "node" => node_flags(),
         _ if word.starts_with('-') => command
@@ -103,7 +103,7 @@ pub async fn complete(tree: &Command, line: &str) -> Vec<String> {
         (None, _) => command
             .get_subcommands()
             .filter(|it| !it.is_hide_set())
-            .map(|it| it.get_name().to_owned())
+            .map(|command| command.get_name().to_owned())
             .collect(),
         (_, Some("KEY" | "PREFIX" | "RANGE_END")) => {
             keys(tree, &words, word).await.unwrap_or_default()
@@ -131,7 +131,7 @@ pub async fn complete(tree: &Command, line: &str) -> Vec<String> {
     // Key names are untrusted and end up on a command line, so offer none with shell
     // metacharacters.
     let is_plain = |c: char| c.is_alphanumeric() || "/._-:@+,=".contains(c);
-    found.retain(|it| it.starts_with(word) && it.chars().all(is_plain));
+    found.retain(|candidate| candidate.starts_with(word) && candidate.chars().all(is_plain));
     found
 }
 
@@ -167,7 +167,7 @@ fn place<'a>(mut command: &'a Command, words: &[String]) -> (&'a Command, Option
             option = command
                 .get_arguments()
                 .find(is_named)
-                .filter(|it| it.get_action().takes_values());
+                .filter(|argument| argument.get_action().takes_values());
         } else if let Some(inner) = command.find_subcommand(word) {
             command = inner;
         } else {

@@ -179,7 +179,7 @@ impl Completer for Completion {
         let whole = format!("quorate {flags} {}", &line[..at]);
         let found = again(&self.0)
             .ok()
-            .and_then(|mut it| it.args(["__complete", &whole]).output().ok());
+            .and_then(|mut command| command.args(["__complete", &whole]).output().ok());
         let found = found.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
         let mut found = Vec::from_iter(found.unwrap_or_default().lines().map(str::to_owned));
         if let [only] = &mut found[..]

@@ -143,7 +143,7 @@ fn read_bounded(
 ) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
     let bytes_max = mib_max << 20;
-    let why = match source.and_then(|it| it.take(bytes_max + 1).read_to_end(&mut bytes)) {
+    let why = match source.and_then(|reader| reader.take(bytes_max + 1).read_to_end(&mut bytes)) {
         Ok(len) if len as u64 <= bytes_max => return Ok(bytes),
         Ok(_) => {
             format!("is larger than the limit of {mib_max} MiB. Check that it is the right input.")

@@ -30,7 +30,7 @@ impl FromStr for When {
 
     fn from_str(text: &str) -> Result<Self, String> {
         // Accept thousands separators, because the web console shows revisions as `1,234`.
-        let is_grouped = text.split(',').skip(1).all(|it| it.len() == 3);
+        let is_grouped = text.split(',').skip(1).all(|group| group.len() == 3);
         match text.replace(',', if is_grouped { "" } else { "," }).parse() {
             Ok(revision @ 1..) => Ok(Self::Revision(revision)),
             _ => text

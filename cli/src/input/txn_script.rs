@@ -370,7 +370,10 @@ mod etcdctl {
     /// Neither is valid in Quorate's own syntax.
     pub fn is_used_by(text: &str) -> bool {
         let first = text.split_whitespace().next().unwrap_or_default();
-        let starts_blank = text.lines().next().is_some_and(|it| it.trim().is_empty());
+        let starts_blank = text
+            .lines()
+            .next()
+            .is_some_and(|line| line.trim().is_empty());
         let is_comparison = first
             .split_once('(')
             .is_some_and(|(name, _)| target(name).is_some());

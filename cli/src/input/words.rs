@@ -49,7 +49,7 @@ pub fn split(line: &str) -> Result<Vec<Word>, String> {
     }
     if words
         .last()
-        .is_some_and(|it| !it.quoted && it.bytes.ends_with(b";"))
+        .is_some_and(|word| !word.quoted && word.bytes.ends_with(b";"))
     {
         return Err("the line ends with `;`; remove it, or quote the last word".to_owned());
     }

@@ -76,7 +76,10 @@ impl Kubectl {
             .await
             .ok()?;
         let mut deployments = list["items"].as_array()?.iter();
-        Some(deployments.any(|it| it["status"]["availableReplicas"].as_i64() > Some(0)))
+        Some(
+            deployments
+                .any(|deployment| deployment["status"]["availableReplicas"].as_i64() > Some(0)),
+        )
     }
 }
 
@@ -185,7 +188,7 @@ impl Cluster {
             .status
             .members
             .iter()
-            .find(|it| it.pod == pod && it.member_id.is_some());
+            .find(|member| member.pod == pod && member.member_id.is_some());
         found.ok_or_else(|| {
             Failure::refused(format!(
                 "{} has no member in pod {pod}. See `kubectl quorate status`.",
@@ -213,7 +216,8 @@ impl Cluster {
             )));
         }
         let members = self.status.members.iter();
-        let best = members.max_by_key(|it| (it.ready, self.leads(it), it.version.is_some()));
+        let best = members
+            .max_by_key(|member| (member.ready, self.leads(member), member.version.is_some()));
         let none = || {
             Failure::refused(format!(
                 "{} has no pod yet. See `kubectl quorate status`.",

@@ -80,7 +80,7 @@ impl Gate {
         if request
             .uri()
             .query()
-            .and_then(|it| it.strip_prefix("ticket="))
+            .and_then(|query| query.strip_prefix("ticket="))
             == Some(&self.ticket)
         {
             let mut response = refusal(StatusCode::SEE_OTHER, "");
@@ -104,7 +104,7 @@ impl Gate {
         let is_ours = origin
             .as_ref()
             .is_none_or(|origin| *origin == self.origins[0]);
-        if !is_console || !is_ours || !cookies.split("; ").any(|it| it == self.cookie) {
+        if !is_console || !is_ours || !cookies.split("; ").any(|cookie| cookie == self.cookie) {
             return refusal(
                 StatusCode::FORBIDDEN,
                 "open the link that kubectl quorate console has printed",

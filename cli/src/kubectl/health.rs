@@ -69,7 +69,9 @@ fn findings(cluster: &Cluster) -> Vec<Finding<'_>> {
     let mut findings: Vec<Finding> = Vec::new();
     for condition in conditions {
         let mut listed = findings.iter().map(|it| it.condition);
-        if listed.any(|it| it.reason == condition.reason || it.message == condition.message) {
+        if listed
+            .any(|other| other.reason == condition.reason || other.message == condition.message)
+        {
             continue;
         }
         if let Some((kind, remedy)) = advice::of(&condition.reason, &condition.message) {
@@ -121,8 +123,12 @@ pub fn filled(cluster: &Cluster, template: &str, message: &str) -> String {
     let unready = members
         .iter()
         .filter(|it| !it.ready)
-        .map(|it| it.pod.clone());
-    let is_ready = |pod: &String| members.iter().any(|it| it.ready && it.pod == *pod);
+        .map(|member| member.pod.clone());
+    let is_ready = |pod: &String| {
+        members
+            .iter()
+            .any(|member| member.ready && member.pod == *pod)
+    };
     let pod = named.chain(unready).min_by_key(is_ready);
     template
         .replace("{name}", &cluster.name)

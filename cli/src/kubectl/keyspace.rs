@@ -33,7 +33,10 @@ impl Tenant {
         let ready = conditions
             .find(|it| it["type"] == "Ready")
             .filter(|_| is_current);
-        let reason = ready.map_or_else(|| "Unknown".to_owned(), |it| text(&it["reason"]));
+        let reason = ready.map_or_else(
+            || "Unknown".to_owned(),
+            |condition| text(&condition["reason"]),
+        );
         Self {
             namespace: text(&metadata["namespace"]),
             name: text(&metadata["name"]),
@@ -43,7 +46,7 @@ impl Tenant {
             reason,
             message: ready.map_or_else(
                 || "The operator has not seen the latest spec.".to_owned(),
-                |it| text(&it["message"]),
+                |condition| text(&condition["message"]),
             ),
         }
     }

@@ -68,7 +68,7 @@ pub async fn replace(cluster: &Cluster, pod: &str, is_confirmed: bool) -> Result
     }
     let id = member.member_id.map(String::from).unwrap_or_default();
     let others = voters(cluster)
-        .filter(|it| it.ready && it.pod != pod)
+        .filter(|member| member.ready && member.pod != pod)
         .count();
     println!(
         "{}",
@@ -224,16 +224,16 @@ pub async fn recover(cluster: &Cluster, recovery: &Recovery) -> Result<(), Failu
     let end = |held: &Held| (held.last_term, held.last_index);
     let eligible = with_data
         .iter()
-        .filter(|(it, _)| recovery.from.as_ref().is_none_or(|pod| *pod == it.pod));
+        .filter(|(member, _)| recovery.from.as_ref().is_none_or(|pod| *pod == member.pod));
     let Some(&(survivor, kept)) = eligible.max_by_key(|(_, held)| end(held)) else {
         return Err(Failure::refused(
             "no selected member responds with its data. Bring one back, or restore a backup (docs/restore.md).",
         ));
     };
     let pod = &survivor.pod;
-    let others = found
-        .iter()
-        .filter(|(it, held)| it.pod != *pod && held.as_ref().is_none_or(|it| end(it) > end(kept)));
+    let others = found.iter().filter(|(member, held)| {
+        member.pod != *pod && held.as_ref().is_none_or(|it| end(it) > end(kept))
+    });
     let others = Vec::from_iter(others.map(|(it, _)| it.pod.as_str())).join(", ");
     let lost = match others.as_str() {
         "" => format!("Lost: nothing, because no member holds more than {pod}."),

@@ -151,12 +151,16 @@ fn screen(cluster: &Cluster) -> String {
     let ready = cluster.condition(Type::Ready);
 
     let head = heading(cluster, health, is_current);
-    let mut parts = findings
-        .iter()
-        .map(|it| (describe(it), wrapped(&format!("Do: {}", it.remedy))));
+    let mut parts = findings.iter().map(|finding| {
+        (
+            describe(finding),
+            wrapped(&format!("Do: {}", finding.remedy)),
+        )
+    });
     let degraded = cluster.condition(Type::Degraded);
-    let is_shared = degraded
-        .is_some_and(|it| it.reason == Reason::SharedNode || it.reason == Reason::SharedZone);
+    let is_shared = degraded.is_some_and(|condition| {
+        condition.reason == Reason::SharedNode || condition.reason == Reason::SharedZone
+    });
     let quiet = match is_shared {
         true => "Do: Keep the members apart, unless this is a test cluster.",
         false => "Do: nothing.",
@@ -184,7 +188,7 @@ fn screen(cluster: &Cluster) -> String {
     );
     let brief = if reasons.is_empty() { "" } else { &brief };
     let all = members(cluster, |_| true);
-    let unready = members(cluster, |it| !it.ready);
+    let unready = members(cluster, |member| !member.ready);
     let accounts = [
         whole(&all, &first, &others.concat()),
         whole(&all, &first, brief),

@@ -26,7 +26,7 @@ pub fn is_shown() -> bool {
 /// terminal too, as with `| head`, so it gets a bar only if the command turns out to be slow.
 pub fn output_delay() -> Option<Duration> {
     let stdout = std::io::stdout();
-    let kind = rustix::fs::fstat(&stdout).map(|it| FileType::from_raw_mode(it.st_mode));
+    let kind = rustix::fs::fstat(&stdout).map(|stat| FileType::from_raw_mode(stat.st_mode));
     match kind {
         _ if stdout.is_terminal() || !is_shown() => None,
         Ok(FileType::Fifo | FileType::Socket) => Some(PIPE_DELAY),

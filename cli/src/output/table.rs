@@ -36,7 +36,7 @@ impl Table {
 
     /// Names the columns that a narrow terminal can omit, least important first.
     pub fn optional(mut self, names: &[&str]) -> Table {
-        let column = |name: &&str| self.rows[0].iter().position(|it| it == name);
+        let column = |name: &&str| self.rows[0].iter().position(|title| title == name);
         self.optional = names.iter().filter_map(column).collect();
         self
     }
@@ -61,12 +61,16 @@ impl Table {
         if total(&columns, GAP) <= width || self.rows.len() == 1 {
             return self.to_string();
         }
-        columns.retain(|it| self.rows[1..].iter().any(|row| !cell(row, *it).is_empty()));
+        columns.retain(|column| {
+            self.rows[1..]
+                .iter()
+                .any(|row| !cell(row, *column).is_empty())
+        });
         let mut kept = columns.clone();
         let mut hidden = Vec::new();
         for column in &self.optional {
             if total(&kept, NARROW_GAP) > width {
-                hidden.extend(kept.extract_if(.., |it| it == column));
+                hidden.extend(kept.extract_if(.., |index| index == column));
             }
         }
         if total(&kept, NARROW_GAP) <= width {
@@ -100,7 +104,7 @@ impl Table {
         for row in &self.rows {
             let start = others
                 .iter()
-                .map(|it| padded(cell(row, *it), widths[*it] + gap));
+                .map(|column| padded(cell(row, *column), widths[*column] + gap));
             text += &hanging(&String::from_iter(start), cell(row, *last), last_width);
         }
         text

@@ -24,7 +24,8 @@ pub(crate) fn check(
     let start = start.unwrap_or(base.position);
     let main = catalog::route(start, &timeline.logs);
     let ends = BTreeSet::from_iter(main.iter().map(|it| it.to.position));
-    let is_side = |it: &Log| it.to.position.index > start.index && !ends.contains(&it.to.position);
+    let is_side =
+        |log: &Log| log.to.position.index > start.index && !ends.contains(&log.to.position);
     let sides = Vec::from_iter(timeline.logs.iter().copied().filter(is_side));
     let mut read: Option<(Log, Vec<u64>)> = None;
     for side in sides.iter().filter(|it| it.from.index < end_index) {
@@ -55,7 +56,7 @@ pub(crate) fn check(
 
 fn forked(timeline: &Timeline, ends: [Point; 2]) -> Error {
     let name = timeline.name;
-    let [one, other] = ends.map(|it| format!("{name}@{:016x} ends at {it}", it.position.digest));
+    let [one, other] = ends.map(|end| format!("{name}@{:016x} ends at {end}", end.position.digest));
     Error::Target(format!(
         "two clusters have written one timeline, as after a disk was copied: {one}, and {other}. \
          Choose the timeline to restore by one of these names"
@@ -84,7 +85,7 @@ impl Timeline {
         branch.broken.clear();
         branch
             .bases
-            .retain(|it| it.at.position.index < tip.index || it.at.position == tip);
+            .retain(|base| base.at.position.index < tip.index || base.at.position == tip);
         Ok(branch)
     }
 }

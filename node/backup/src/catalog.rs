@@ -147,7 +147,8 @@ impl Catalog {
     /// Finds the timeline whose name starts with `prefix`.
     pub fn find(&self, prefix: &str) -> Result<&Timeline, Error> {
         let all = self.timelines.iter();
-        let found = all.filter(|it| !prefix.is_empty() && it.name.to_string().starts_with(prefix));
+        let found = all
+            .filter(|timeline| !prefix.is_empty() && timeline.name.to_string().starts_with(prefix));
         match Vec::from_iter(found)[..] {
             [timeline] => Ok(timeline),
             [] => Err(Error::Target(format!(
@@ -188,8 +189,8 @@ fn missing_part(folder: &str, base: &Base, parts: &[&str]) -> Option<String> {
         .iter()
         .filter_map(|it| it.rsplit('/').next()?.parse().ok());
     let numbers: BTreeSet<u32> = numbers.collect();
-    let last = count.map_or(numbers.last().copied(), |it: u32| it.checked_sub(1));
-    let missing = (0..=last.unwrap_or(0)).find(|it| !numbers.contains(it));
+    let last = count.map_or(numbers.last().copied(), |count: u32| count.checked_sub(1));
+    let missing = (0..=last.unwrap_or(0)).find(|number| !numbers.contains(number));
     missing.map(|number| base.part(folder, number))
 }
 
@@ -226,9 +227,13 @@ impl Timeline {
             }
         }
         timeline.logs.sort_by_key(Log::order);
-        bases.sort_by_key(|it| (it.at.position, it.at.unix_ms));
+        bases.sort_by_key(|base| (base.at.position, base.at.unix_ms));
         for base in bases {
-            match missing_part(&folder, &base, parts.get(&base.id).map_or(&[], |it| it)) {
+            match missing_part(
+                &folder,
+                &base,
+                parts.get(&base.id).map_or(&[], |parts| parts),
+            ) {
                 Some(part) => timeline.broken.push((base, part)),
                 None => timeline.bases.push(base),
             }
@@ -264,7 +269,7 @@ impl Timeline {
         timeline.bases = timeline.broken.drain(..).map(|(base, _)| base).collect();
         let base = timeline.bases.last().map(|it| it.at.position.index);
         if !is_newest || claimed.is_some() || base.is_none() {
-            let index = base.map_or(0, |it| it.max(claimed.unwrap_or(0)));
+            let index = base.map_or(0, |index| index.max(claimed.unwrap_or(0)));
             timeline.logs = Self::list_logs(archive, name, Position { index, digest: 0 })?;
             if timeline.logs.is_empty() && claimed > base {
                 let index = base.unwrap_or(0);
@@ -281,7 +286,7 @@ impl Timeline {
     /// Returns the highest index and the latest time of the logs.
     pub fn extent(&self) -> (u64, u64) {
         let times = self.logs.iter().map(|it| it.to.unix_ms);
-        let index = self.logs.last().map_or(0, |it| it.to.position.index);
+        let index = self.logs.last().map_or(0, |log| log.to.position.index);
         (index, times.max().unwrap_or(0))
     }
 

@@ -26,7 +26,7 @@ impl Keys {
     pub fn parse(file: &[u8]) -> Result<Self, String> {
         let raw = file
             .strip_suffix(b"\n")
-            .filter(|it| it.len() == KEY_BYTES)
+            .filter(|key| key.len() == KEY_BYTES)
             .unwrap_or(file);
         if let (Ok(secret), Err(_)) = (raw.try_into(), std::str::from_utf8(file)) {
             return Ok(Self(vec![Key::new(secret)]));
@@ -35,7 +35,7 @@ impl Keys {
         let mut keys = Vec::new();
         let lines = file
             .lines()
-            .map(|it| it.split('#').next().unwrap_or_default().trim());
+            .map(|line| line.split('#').next().unwrap_or_default().trim());
         let mut lines = (1..).zip(lines).filter(|(_, line)| !line.is_empty());
         while let Some((number, line)) = lines.next() {
             // `xxd -p` and `od` wrap a key after 30 or 16 bytes.

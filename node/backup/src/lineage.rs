@@ -138,8 +138,9 @@ impl Timeline {
     /// Returns the highest rank of this timeline's still valid claims that `other` has ended.
     fn claim_on(&self, other: &Self) -> Option<u64> {
         let (index, unix_ms) = other.extent();
-        let holds =
-            |it: &&Claim| it.other == other.name && index <= it.index && unix_ms <= it.unix_ms;
+        let holds = |claim: &&Claim| {
+            claim.other == other.name && index <= claim.index && unix_ms <= claim.unix_ms
+        };
         let ranks = self.claims.iter().filter(holds).map(|it| it.rank);
         ranks.max().or(self.seems_to_follow(other).then_some(0))
     }
@@ -202,7 +203,7 @@ impl Catalog {
 
     /// Returns a few words on where a timeline comes from.
     pub fn describe_origin(&self, timeline: &Timeline) -> String {
-        match timeline.origin.map(|it| (it, it.parent)) {
+        match timeline.origin.map(|origin| (origin, origin.parent)) {
             None => "origin unknown".to_owned(),
             Some((_, None)) => "created".to_owned(),
             Some((Origin { kind, revision, .. }, Some(parent))) => {
@@ -294,7 +295,9 @@ impl Catalog {
         origin: Option<Origin>,
         now: Point,
     ) -> Vec<Claim> {
-        let made = self.lineage_of(own).map_or(&[][..], |it| &it.claims);
+        let made = self
+            .lineage_of(own)
+            .map_or(&[][..], |lineage| &lineage.claims);
         let root = self.root(origin.and_then(|it| it.parent).unwrap_or(own));
         let is_due = |old: &&Timeline| {
             let is_passed = self.root(old.name) == root && old.highest_revision() <= now.revision;
@@ -322,8 +325,8 @@ impl Catalog {
     /// If a timeline ends with timestamps from a wrong clock, returns the last point before them.
     pub fn last_dated(&self, timeline: &Timeline, now_ms: u64) -> Option<Point> {
         let origins = self.timelines.iter().filter_map(|it| it.origin);
-        let corrections =
-            origins.filter(|it| it.kind == Kind::Retimed && it.parent == Some(timeline.name));
+        let corrections = origins
+            .filter(|origin| origin.kind == Kind::Retimed && origin.parent == Some(timeline.name));
         let corrected_ms = corrections.map(|it| it.unix_ms).min();
         // Start at the first base snapshot, because the logs before it may have expired.
         let start = timeline.bases.first();

@@ -128,9 +128,9 @@ pub(crate) fn choose<'a>(
     let named = wanted
         .timeline
         .as_deref()
-        .map(|it| match it.split_once('@') {
+        .map(|choice| match choice.split_once('@') {
             Some((prefix, digest)) => catalog.find(prefix)?.branch(digest).map(Cow::Owned),
-            None => catalog.find(it).map(Cow::Borrowed),
+            None => catalog.find(choice).map(Cow::Borrowed),
         });
     let chosen = match (named.transpose()?, wanted.target) {
         (Some(named), _) => named,
@@ -341,7 +341,7 @@ fn covering<'a>(
         let mut between = line
             .range(..=newest.name)
             .skip(1)
-            .filter_map(|it| catalog.get(*it));
+            .filter_map(|name| catalog.get(*name));
         line.contains(&newest.name) && !(time.is_some() && between.any(is_retimed))
     };
     match covering.into_iter().find(|it| !is_same(it)) {

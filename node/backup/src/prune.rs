@@ -51,7 +51,7 @@ pub(crate) fn expire(
         // Keep the newest base before the retention window: restoring the window's start needs it.
         let anchor = timeline.bases.iter().rfind(is_old);
         let (markers, mut rest) = expired_bases(&folder, anchor, &objects, *modified_ms);
-        let first = anchor.map_or(0, |it| it.at.position.index);
+        let first = anchor.map_or(0, |base| base.at.position.index);
         let logs = timeline
             .logs
             .iter()
@@ -67,13 +67,13 @@ pub(crate) fn expire(
 fn own_history(catalog: &Catalog, current: TimelineName, now_ms: u64) -> Vec<(TimelineName, u64)> {
     let mut history = vec![(current, u64::MAX)];
     let mut child = catalog.get(current);
-    while let Some((name, origin)) = child.and_then(|it| Some((it.name, it.origin?))) {
+    while let Some((name, origin)) = child.and_then(|child| Some((child.name, child.origin?))) {
         let parent = origin.continued().and_then(|it| catalog.get(it));
         let has_ended = |parent: &Timeline| {
             let is_same_cluster = parent.name.has_same_writer(&name);
             catalog.is_replaced(parent) && (is_same_cluster || origin.unix_ms + ALIVE_MS <= now_ms)
         };
-        child = parent.filter(|it| it.name < name && has_ended(it));
+        child = parent.filter(|parent| parent.name < name && has_ended(parent));
         history.extend(child.map(|it| (it.name, origin.unix_ms)));
     }
     history.reverse();
@@ -89,7 +89,7 @@ fn expired_bases(
 ) -> (Vec<String>, Vec<String>) {
     let parts = objects
         .iter()
-        .filter_map(|it| Some((base_of_part(folder, &it.name)?, it)));
+        .filter_map(|object| Some((base_of_part(folder, &object.name)?, object)));
     let mut is_needed = BTreeMap::new();
     for (id, part) in parts.clone() {
         *is_needed.entry(id).or_default() |= part.modified_ms + ABANDONED_MS > now_ms;
@@ -127,7 +127,7 @@ fn delete_folder(archive: &Archive, folder: &str, progress: Progress<'_>) -> Res
     let names = archive
         .list(folder, None, None)?
         .into_iter()
-        .map(|it| it.name);
+        .map(|object| object.name);
     let (markers, rest): (Vec<_>, Vec<_>) = names.partition(|it| Base::parse(folder, it).is_some());
     delete(archive, &markers, &rest, progress)
 }

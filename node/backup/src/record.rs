@@ -41,7 +41,7 @@ impl Record {
     /// Parses a record. Later pairs override earlier ones, because a restore appends its pairs.
     pub fn parse(text: &str) -> Self {
         let mut record = Self::default();
-        for (name, value) in text.split(' ').filter_map(|it| it.split_once('=')) {
+        for (name, value) in text.split(' ').filter_map(|field| field.split_once('=')) {
             match name {
                 "timeline" => {
                     (record.timeline, record.restored) = (TimelineName::parse(value), None);
@@ -66,7 +66,9 @@ impl Record {
     pub fn is_encrypted(&self) -> bool {
         let own = self.timeline.filter(|_| self.restored.is_none());
         let by_timeline = own.is_some_and(|timeline| timeline.is_encrypted);
-        self.settings.as_ref().map_or(by_timeline, |it| it.key != 0)
+        self.settings
+            .as_ref()
+            .map_or(by_timeline, |settings| settings.key != 0)
     }
 
     /// Replaces the settings, and retires the key that they no longer use.

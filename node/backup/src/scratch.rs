@@ -59,7 +59,7 @@ impl Scratch {
         let table = reader.keyspaces();
         let served = table
             .get(name)
-            .filter(|it| matches!(it.stage, Stage::Active | Stage::Frozen { .. }));
+            .filter(|keyspace| matches!(keyspace.stage, Stage::Active | Stage::Frozen { .. }));
         Ok(served.map(|it| it.identity(reader.members().cluster.id)))
     }
 
@@ -70,13 +70,13 @@ impl Scratch {
             ..RangeRequest::new(Interval::from_wire(key, end))
         };
         let found = self.reader()?.range(&request)?;
-        let kvs = found.kvs.into_iter().map(|it| KeyValue {
-            key: it.key,
-            create_revision: it.create_revision.0,
-            mod_revision: it.mod_revision.0,
-            version: it.version,
-            value: it.value,
-            lease: it.lease.0,
+        let kvs = found.kvs.into_iter().map(|kv| KeyValue {
+            key: kv.key,
+            create_revision: kv.create_revision.0,
+            mod_revision: kv.mod_revision.0,
+            version: kv.version,
+            value: kv.value,
+            lease: kv.lease.0,
         });
         Ok(RangeResponse {
             header: None,

@@ -278,7 +278,8 @@ impl<'a> Scan<'a> {
         survey: Survey<'_>,
         mut take: impl FnMut(Piece<'_>) -> ControlFlow<()>,
     ) -> Option<Bytes> {
-        let is_before = |it: &Interval| it.start() < survey.from && !it.contains(survey.from);
+        let is_before =
+            |interval: &Interval| interval.start() < survey.from && !interval.contains(survey.from);
         for visible in &self.visible[self.visible.partition_point(is_before)..] {
             let visible_end = visible.end();
             let end = survey.end.into_iter().chain(visible_end.as_deref()).min();

@@ -235,7 +235,9 @@ impl Cursor {
                     }
                     // Copying a long key takes time, so it uses more of this chunk's budget.
                     left = left.saturating_sub(1 + key.len() / 1024);
-                    let mut places = entry.since(self.revision).map(|it| (it.main, it.sub));
+                    let mut places = entry
+                        .since(self.revision)
+                        .map(|version| (version.main, version.sub));
                     if places.find(|other| *other >= place) == Some(place) {
                         events.push(Event::deletion(Bytes::copy_from_slice(key), self.revision));
                     }

@@ -94,7 +94,10 @@ impl Export {
             let Some(newest) = written.last() else { break };
             last = (newest.main, newest.sub);
             let mut rest = written.as_slice();
-            while let Some(run) = rest.split_off(..run_len(rest)).filter(|it| !it.is_empty()) {
+            while let Some(run) = rest
+                .split_off(..run_len(rest))
+                .filter(|run| !run.is_empty())
+            {
                 let locations = Vec::from_iter(run.iter().map(|it| it.location));
                 for stored in self.log.read_many(&locations).map_err(Error::from)? {
                     let record = stored.record();
@@ -210,12 +213,14 @@ impl Export {
                     next = Some(entry.key().to_vec());
                     return ControlFlow::Break(());
                 }
-                let written = entry.needed_before(self.compacted).map(|it| Written {
-                    main: it.main,
-                    sub: it.sub,
-                    location: it.location,
+                let written = entry.needed_before(self.compacted).map(|version| Written {
+                    main: version.main,
+                    sub: version.sub,
+                    location: version.location,
                 });
-                found.extend(written.filter(|it| last < place(it) && place(it) < ceiling));
+                found.extend(
+                    written.filter(|record| last < place(record) && place(record) < ceiling),
+                );
                 ControlFlow::Continue(())
             });
             drop(state);

@@ -56,7 +56,7 @@ pub fn admit(command: &Arc<[u8]>, from: u64, bytes_max: usize) -> Result<u64, In
     if bytes > bytes_max.saturating_add(MOVE_EXTRA_BYTES) {
         return Err(too_large);
     }
-    let op = match Command::decode_shared(command).map(|it| it.op) {
+    let op = match Command::decode_shared(command).map(|command| command.op) {
         Ok(op @ Op::Keyspace(KeyspaceOp::Move { .. })) => op,
         _ if bytes > bytes_max => return Err(too_large),
         other => other?,

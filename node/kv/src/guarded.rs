@@ -59,7 +59,8 @@ impl<'a> GuardedUpdate<'a> {
         let ([guard], [TxnOp::Put(put)]) = (&txn.compare[..], &txn.success[..]) else {
             return None;
         };
-        let is_same_key = |it: &Interval| matches!(it, Interval::Key(key) if *key == put.key);
+        let is_same_key =
+            |interval: &Interval| matches!(interval, Interval::Key(key) if *key == put.key);
         let is_update = level >= FeatureLevel::GUARDED_UPDATES
             && is_same_key(&guard.interval)
             && matches!(txn.failure[..], [] | [TxnOp::Range(_)])

@@ -51,9 +51,9 @@ impl Reader {
     }
 
     fn read_history(&self, key: &[u8], limit: usize) -> Result<Vec<KeyChange>, Error> {
-        let (created, compacted) = self
-            .keyspace()
-            .map_or((0, -1), |it| (it.created.0, it.compacted.0));
+        let (created, compacted) = self.keyspace().map_or((0, -1), |keyspace| {
+            (keyspace.created.0, keyspace.compacted.0)
+        });
         let pin = self.shared.log.pin();
         let newest: Vec<(Version, Option<Caller>)> = {
             let state = self.shared.state.read();

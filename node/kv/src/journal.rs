@@ -80,7 +80,7 @@ impl Journal {
     pub(super) fn relocate(&mut self, main: i64, sub: u32, location: Location) {
         let (block, place) = self.seek(main, sub);
         let found = self.blocks.get_mut(block).map(|block| &mut block[place]);
-        if let Some(written) = found.filter(|it| (it.main, it.sub) == (main, sub)) {
+        if let Some(written) = found.filter(|version| (version.main, version.sub) == (main, sub)) {
             written.location = location;
         }
     }

@@ -187,7 +187,7 @@ impl Leases {
             Some(lease) => self.leases.insert(id, lease),
             None => self.leases.remove(&id),
         };
-        let [old, new] = [before, lease].map(|lease| lease.map_or(0, |it| it.owner));
+        let [old, new] = [before, lease].map(|lease| lease.map_or(0, |lease| lease.owner));
         if old == new {
             return;
         }
@@ -219,7 +219,7 @@ impl Leases {
             .by_lease
             .range((id, from)..)
             .next()
-            .filter(|it| it.0 == id)
+            .filter(|entry| entry.0 == id)
         {
             match set.end_around(key) {
                 Some(Some(end)) => from = Arc::from(&**end),

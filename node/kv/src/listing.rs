@@ -116,7 +116,7 @@ impl Pairs {
                     .read()
                     .index
                     .get(key)
-                    .and_then(|it| view.of(it).copied());
+                    .and_then(|entry| view.of(entry).copied());
                 add(
                     key.clone(),
                     version.expect("the pin keeps every selected version"),

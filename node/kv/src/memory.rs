@@ -71,7 +71,9 @@ pub fn growth(op: &Op) -> u64 {
         Op::Lease(LeaseOp::Grant { .. }) => LEASE_BYTES + ROW_BYTES,
         Op::Keyspace(KeyspaceOp::Move { step, .. }) => {
             let entries = step.entries().iter();
-            entries.map(|it| key_growth(&it.key, it.lease)).sum()
+            entries
+                .map(|entry| key_growth(&entry.key, entry.lease))
+                .sum()
         }
         Op::Auth(op) => op.growth(),
         _ => 0,

@@ -78,7 +78,7 @@ impl Reader {
     }
 
     pub(super) fn compacted_in(&self, state: &State) -> i64 {
-        let own = self.keyspace().map_or(-1, |it| it.compacted.0);
+        let own = self.keyspace().map_or(-1, |keyspace| keyspace.compacted.0);
         state.compacted.max(own)
     }
 

@@ -69,7 +69,7 @@ pub(super) fn read_kept(shared: &Shared, put: &Put) -> Result<(), revision_log::
         .and_then(|it| View::Own.of(it))
         .copied();
     drop(state);
-    version.map_or(Ok(()), |it| range::read(&pin, &it).map(drop))
+    version.map_or(Ok(()), |version| range::read(&pin, &version).map(drop))
 }
 
 /// Chooses the branches by evaluating the compares in `view`, including nested ones on that path.
@@ -225,7 +225,7 @@ impl<'a> Check<'a> {
         let state = shared.state.read();
         let current = state.revision;
         let compacted = state.compacted;
-        let compacted = keyspace.map_or(compacted, |it| it.compacted.0.max(compacted));
+        let compacted = keyspace.map_or(compacted, |keyspace| keyspace.compacted.0.max(compacted));
         Self {
             shared,
             keyspace,
@@ -283,7 +283,8 @@ impl<'a> Check<'a> {
                 compacted: Revision(self.compacted),
             });
         }
-        self.keyspace.map_or(Ok(()), |it| it.check_readable(wanted))
+        self.keyspace
+            .map_or(Ok(()), |keyspace| keyspace.check_readable(wanted))
     }
 
     /// Checks a put, and notes that its key will exist.

@@ -49,7 +49,7 @@ pub fn candidates_in_wal(
 
 /// Returns whether a command would have to wait for a value, if it were applied now.
 pub(crate) fn would_wait(shared: &Shared, command: &Arc<[u8]>) -> bool {
-    match Command::decode_shared(command).map(|it| it.op) {
+    match Command::decode_shared(command).map(|command| command.op) {
         Ok(Op::Put(put)) => txn::read_kept(shared, &put).is_err(),
         Ok(Op::Txn(txn)) => {
             let path = txn::choose(shared, &txn, View::Own, &Origins::default());

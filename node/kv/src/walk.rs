@@ -22,7 +22,7 @@ impl View {
             Self::Before(main, sub) => {
                 let earlier = entry
                     .since(main)
-                    .take_while(|it| (it.main, it.sub) < (main, sub));
+                    .take_while(|version| (version.main, version.sub) < (main, sub));
                 let version = earlier.last().or_else(|| entry.at(main - 1));
                 version.filter(|version| !version.is_deletion())
             }

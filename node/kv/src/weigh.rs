@@ -91,7 +91,7 @@ pub(super) fn weigh_range(
             .read()
             .index
             .get(key)
-            .and_then(|it| view.of(it))
+            .and_then(|entry| view.of(entry))
         {
             weight.keys += 1;
             weight.bytes += pair_bytes(request, key, version);

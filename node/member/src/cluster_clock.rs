@@ -83,7 +83,7 @@ impl ClusterClock {
             } else {
                 wall.saturating_sub(compared)
             },
-            earliest_ms: time(rival.map_or(trusted, |it| it.min(trusted))),
+            earliest_ms: time(rival.map_or(trusted, |rival| rival.min(trusted))),
             is_settled: is_steady || is_confirmed,
             own_ms: time(own.max(wall)),
             monotonic_ms: now_ms,

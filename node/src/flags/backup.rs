@@ -14,7 +14,7 @@ const RETENTION_MS_MIN: u64 = 3_600_000;
 
 /// Validates the settings. It opens no files, so that a missing file cannot stop a member.
 pub(super) fn settings(raw: &Raw) -> Result<Option<Backup>, UsageError> {
-    let text = |flag| Some(raw.text(flag).to_owned()).filter(|it| !it.is_empty());
+    let text = |flag| Some(raw.text(flag).to_owned()).filter(|text| !text.is_empty());
     let Some(url) = text("backup-url") else {
         let mut others = flags()
             .iter()

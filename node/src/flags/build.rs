@@ -44,7 +44,7 @@ pub(super) fn build(raw: &Raw, dials_tls: bool) -> Result<NodeConfig, UsageError
     let listened = raw.text("listen-peer-urls");
     let has_plaintext = !urls::list("listen-peer-urls", listened)?
         .iter()
-        .all(|it| urls::is_secure(it));
+        .all(|url| urls::is_secure(url));
     tls::peer_urls_agree(flag, &advertise_peer_urls, has_tls, has_plaintext)?;
     tls::peer_ports_differ(listened, &advertise_peer_urls)?;
     if let Start::Static {
@@ -304,7 +304,7 @@ fn with_feature_level(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, U
         let latest = FeatureLevel::LATEST.0;
         let supported = u32::try_from(level)
             .ok()
-            .filter(|it| (1..=latest).contains(it));
+            .filter(|level| (1..=latest).contains(level));
         config.max_feature_level = Some(supported.ok_or_else(|| {
             UsageError::invalid(format!(
                 "--max-feature-level={level} must be between 1 and {latest}, the levels that this \

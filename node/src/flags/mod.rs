@@ -186,7 +186,7 @@ pub fn parse_options(
     }
     let variable = env
         .get("ETCD_CONFIG_FILE")
-        .map(|it| it.trim_end_matches('\r'));
+        .map(|path| path.trim_end_matches('\r'));
     match (raw.text("config-file"), variable.unwrap_or_default()) {
         ("", "") => environment::read(called_as, env, &mut raw)?,
         ("", path) | (path, _) => {

@@ -50,7 +50,7 @@ impl Raw {
         let is_bool = lookup(name).is_some_and(|flag| flag.kind == Kind::Bool);
         let canonical = parse_bool(value)
             .filter(|_| is_bool)
-            .map(|it| it.to_string());
+            .map(|value| value.to_string());
         self.values
             .insert(name, canonical.unwrap_or_else(|| value.to_owned()));
     }

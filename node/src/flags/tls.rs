@@ -150,7 +150,7 @@ const WEAK_SUITES: &str = "TLS_RSA_WITH_RC4_128_SHA TLS_RSA_WITH_3DES_EDE_CBC_SH
 
 /// Removes unsupported suites from `--cipher-suites`, which permits suites but requires none.
 pub(super) fn drop_unserved_suites(raw: &mut Raw) -> Result<(), UsageError> {
-    let is_in = |list: &str, name: &str| list.split(' ').any(|it| it == name);
+    let is_in = |list: &str, name: &str| list.split(' ').any(|item| item == name);
     let (weak, mut suites): (Vec<_>, Vec<_>) =
         (raw.list("cipher-suites").into_iter()).partition(|name| is_in(WEAK_SUITES, name));
     if suites.is_empty() {
@@ -178,7 +178,7 @@ pub(super) fn peer_ports_differ(listened: &str, advertised: &[String]) -> Result
         url.rsplit(':')
             .next()
             .map(str::to_owned)
-            .filter(|it| it != "0")
+            .filter(|port| port != "0")
     };
     for secure in listened
         .iter()
@@ -186,7 +186,7 @@ pub(super) fn peer_ports_differ(listened: &str, advertised: &[String]) -> Result
         .filter(|it| urls::is_secure(it))
     {
         let mut plain = listened.iter().filter(|it| !urls::is_secure(it));
-        if let Some(url) = plain.find(|it| port(it).is_some() && port(it) == port(secure)) {
+        if let Some(url) = plain.find(|url| port(url).is_some() && port(url) == port(secure)) {
             return refuse(format!(
                 "--listen-peer-urls \"{url}\" would accept plaintext on the port of \"{secure}\"; \
                  use another port"

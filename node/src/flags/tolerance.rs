@@ -56,7 +56,7 @@ pub(super) fn adjust(raw: &mut Raw) {
         keep_valid(raw, "auth-token", "", is_jwt_option);
     }
     retention(raw);
-    keep_valid(raw, "cors", "", |it| urls::origins("", it).is_ok());
+    keep_valid(raw, "cors", "", |origin| urls::origins("", origin).is_ok());
     // The fallback is `localhost`, because an empty list would allow every host name.
     keep_valid(raw, "host-whitelist", "localhost", |host| {
         urls::hosts("", host).is_ok()

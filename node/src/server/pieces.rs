@@ -190,7 +190,7 @@ pub fn json(
         let placeholder = encoder(placeholder, true)?;
         let at = outline
             .windows(placeholder.len())
-            .position(|it| it == placeholder);
+            .position(|window| window == placeholder);
         parts.push(Part::Bytes(
             outline.split_to(at.expect("each list has a placeholder")),
         ));

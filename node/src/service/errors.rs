@@ -224,7 +224,7 @@ pub const NOT_CAUGHT_UP: Status = Status::fixed(
 /// Copies of etcd's error texts, used when a keyspace hits a limit. [`Status`] has no field for the
 /// cause, so [`is_keyspace_rejection`] recognizes these errors by the text's memory address.
 static KEYSPACE_LIMITS: LazyLock<[String; 2]> =
-    LazyLock::new(|| [NO_SPACE, TOO_MANY_REQUESTS].map(|it| it.message.into_owned()));
+    LazyLock::new(|| [NO_SPACE, TOO_MANY_REQUESTS].map(|status| status.message.into_owned()));
 
 /// Returns [`NO_SPACE`] for a keyspace that has reached its quota.
 pub(super) fn keyspace_full() -> Status {

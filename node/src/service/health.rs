@@ -79,7 +79,7 @@ impl Service {
             let is_published = own
                 .members
                 .iter()
-                .any(|it| it.id == own.member_id && it.has_started());
+                .any(|member| member.id == own.member_id && member.has_started());
             if own.serving == Serving::Serving && is_published {
                 return;
             }

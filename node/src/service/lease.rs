@@ -77,7 +77,8 @@ impl Call<'_> {
         let entered = self.enter(Request::KeepAlive(id)).await?;
         let service = &self.client.service;
         let known = service.handle.reader().and_then(|it| it.lease(id));
-        let known = known.filter(|it| it.is_visible_in(entered.scope.keyspace().map(Arc::as_ref)));
+        let known =
+            known.filter(|lease| lease.is_visible_in(entered.scope.keyspace().map(Arc::as_ref)));
         let renewed = match known {
             Some(lease) if lease.remaining_ms.is_none() => service.handle.ask_lease(id, true).await,
             _ => None,

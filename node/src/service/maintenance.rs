@@ -64,7 +64,8 @@ impl Standing {
             .members
             .iter()
             .filter(|it| stalled.contains(&it.id));
-        let names = Vec::from_iter(members.map(|it| format!("{} ({:x})", it.name, it.id)));
+        let names =
+            Vec::from_iter(members.map(|member| format!("{} ({:x})", member.name, member.id)));
         (!names.is_empty()).then(|| {
             format!(
                 "the disk is stalled on {}. Writes need a majority of members with working disks, \
@@ -126,7 +127,7 @@ impl Service {
     pub fn standing(&self) -> Standing {
         let reader = self.handle.reader_for_status();
         let time = self.handle.time();
-        let last_ms = reader.as_ref().map_or(0, |it| it.last_change_ms());
+        let last_ms = reader.as_ref().map_or(0, |reader| reader.last_change_ms());
         let lead_ms = last_ms.checked_sub(time.unix_ms);
         // The member responds to writes before it publishes its status.
         let applied = reader.as_ref().map_or(0, |reader| reader.batch_end());

@@ -188,7 +188,7 @@ fn membership(metrics: &ServerMetrics, member: &MemberStatus) {
     for known in member.members.iter() {
         let id = hex(known.id);
         // A member has no name until its first start.
-        let name = Some(&*known.name).filter(|it| !it.is_empty());
+        let name = Some(&*known.name).filter(|name| !name.is_empty());
         let labels = [&*id, name.unwrap_or(&id)];
         metrics.member_info.with_label_values(&labels).set(1);
     }

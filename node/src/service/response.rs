@@ -86,7 +86,8 @@ impl List {
                 (!pairs.is_empty()).then_some(Piece::Pairs(pairs))
             }
             Source::Events(events, watch) => {
-                let events = events.next(self.piece_bytes, watch.prev_kv, &|it| watch.wants(it))?;
+                let events =
+                    events.next(self.piece_bytes, watch.prev_kv, &|event| watch.wants(event))?;
                 let events = self.scope.strip(events)?;
                 (!events.is_empty()).then_some(Piece::Events(events))
             }

@@ -94,7 +94,7 @@ impl Client {
     /// Returns whether this client has made local reads, and no call that needs a quorum.
     pub(crate) fn only_reads_locally(&self) -> bool {
         let usage = self.usage.as_ref();
-        usage.is_some_and(|it| it.0.load(Ordering::Relaxed) == Usage::LOCAL_READS)
+        usage.is_some_and(|usage| usage.0.load(Ordering::Relaxed) == Usage::LOCAL_READS)
     }
 }
 

@@ -107,7 +107,7 @@ impl Service {
     /// Returns whether `op` is a guarded update, which the quota check or the reserve has admitted.
     fn is_guarded_update(&self, op: &Op) -> bool {
         let reader = self.handle.reader_for_status();
-        reader.is_some_and(|it| GuardedUpdate::of(op, it.members().feature_level).is_some())
+        reader.is_some_and(|reader| GuardedUpdate::of(op, reader.members().feature_level).is_some())
     }
 
     /// Returns whether memory is so full that a keyspace move into this cluster must stop.
@@ -115,7 +115,7 @@ impl Service {
         let used_bytes = self
             .handle
             .reader_for_status()
-            .map_or(0, |it| it.memory().bytes);
+            .map_or(0, |reader| reader.memory().bytes);
         used_bytes > self.memory_limit().state_bytes / 8 * 7
     }
 

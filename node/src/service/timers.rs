@@ -94,10 +94,13 @@ impl Timers {
             for metric in [timer.success.metric(), timer.failure.metric()] {
                 let histogram = metric.get_histogram();
                 let finite = histogram.get_bucket().iter();
-                let finite = finite.map(|it| (it.upper_bound(), it.cumulative_count()));
+                let finite = finite.map(|bucket| (bucket.upper_bound(), bucket.cumulative_count()));
                 let all = finite.chain([(f64::INFINITY, histogram.get_sample_count())]);
                 let so_far = sum.iter().map(|it| it.1).chain(std::iter::repeat(0));
-                *sum = Vec::from_iter(all.zip(so_far).map(|(it, more)| (it.0, it.1 + more)));
+                *sum = Vec::from_iter(
+                    all.zip(so_far)
+                        .map(|(bucket, more)| (bucket.0, bucket.1 + more)),
+                );
             }
         }
         sums

@@ -168,7 +168,7 @@ impl<'a> Writer<'a> {
         page.resize(pages * PAGE_BYTES, 0);
         (self.sink)(page)?;
         self.next_page += pages as u64;
-        let first_key = node.data[..node.elements.first().map_or(0, |it| it.0)].to_vec();
+        let first_key = node.data[..node.elements.first().map_or(0, |element| element.0)].to_vec();
         node.elements.clear();
         node.data.clear();
         Ok((first_key, id))

@@ -116,7 +116,9 @@ fn open_copy(
         opened => return Ok((opened?.0, false)),
     };
     forget_watermark(&*to.disk, to.dir)?;
-    if let Some(log) = Replayable::find(&*to.disk, to.dir).filter(|it| it.repairs(&error)) {
+    if let Some(log) =
+        Replayable::find(&*to.disk, to.dir).filter(|replayable| replayable.repairs(&error))
+    {
         // If the WAL is incomplete too, prefer what is left of the active segment.
         if can_replay(&log) || open().is_err() {
             log.discard_active(&*to.disk, options.identity, None)?;

@@ -232,7 +232,8 @@ pub(super) fn read_auth(database: &Database, take: Take<'_>) -> Result<(), Error
             }
         });
         // etcd can list a key range twice, and old versions accepted empty ones.
-        let granted = permissions.filter(|it| it.interval.contains(it.interval.start()));
+        let granted = permissions
+            .filter(|permission| permission.interval.contains(permission.interval.start()));
         let mut granted = merged(&Vec::from_iter(granted));
         granted.sort_by(|one, other| one.interval.start().cmp(other.interval.start()));
         take(Imported::Role(text(&name)?, granted))

@@ -84,7 +84,9 @@ impl Scratch {
             return Err(io::Error::other(why).into());
         }
         let is_foreign = |entry: io::Result<fs::DirEntry>| {
-            !entry.is_ok_and(|it| it.file_name() == RESTORING || it.file_name() == "lost+found")
+            !entry.is_ok_and(|entry| {
+                entry.file_name() == RESTORING || entry.file_name() == "lost+found"
+            })
         };
         if !is_new && fs::read_dir(&target).map_or(true, |mut all| all.any(is_foreign)) {
             return Err(Error::Occupied(target));
@@ -114,7 +116,7 @@ impl Scratch {
     /// Deletes the files of an earlier restore attempt, except its copies of the data.
     fn clear(&self) -> io::Result<()> {
         for entry in fs::read_dir(self.path())? {
-            let (name, path) = entry.map(|it| (it.file_name(), it.path()))?;
+            let (name, path) = entry.map(|entry| (entry.file_name(), entry.path()))?;
             let is_copy = name == HISTORY_DIR || name.to_string_lossy().starts_with("restore.");
             if !is_copy {
                 fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path))?;

@@ -84,10 +84,9 @@ impl<'d> Stopped<'d> {
 
     /// Returns whether the member was removed from its cluster, or its data directory is stale.
     pub fn has_left(&self) -> bool {
-        match identity::read(self.disk, OpenMode::ReadOnly).map(|it| Copies::of(&it)) {
-            Ok(Copies::Good(record, _)) => {
-                identity::member_identity(&record).is_some_and(|it| it.removed || it.stale)
-            }
+        match identity::read(self.disk, OpenMode::ReadOnly).map(|read| Copies::of(&read)) {
+            Ok(Copies::Good(record, _)) => identity::member_identity(&record)
+                .is_some_and(|identity| identity.removed || identity.stale),
             _ => false,
         }
     }

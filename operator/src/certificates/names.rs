@@ -88,7 +88,7 @@ impl ClusterNames {
         let mut names = self.alternatives(holder);
         for name in extra.iter().filter(|_| holder == Holder::ClientPort) {
             let address = name.parse::<std::net::IpAddr>();
-            let name = address.map_or_else(|_| name.clone(), |it| it.to_string());
+            let name = address.map_or_else(|_| name.clone(), |address| address.to_string());
             if !names.contains(&name) {
                 names.push(name);
             }

@@ -131,7 +131,7 @@ impl Facts {
     /// Returns the digests of the current CA and of the next one, as far as they exist.
     pub fn authorities(&self) -> impl Iterator<Item = &String> {
         let [current, _, next] = &self.hashes;
-        [current, next].into_iter().filter(|it| !it.is_empty())
+        [current, next].into_iter().filter(|text| !text.is_empty())
     }
 }
 

@@ -310,7 +310,7 @@ fn for_keyspaces(names: &[String], facts: &Facts) -> String {
     let old = facts
         .current
         .as_ref()
-        .map_or("", |it| super::last_word(&it.subject));
+        .map_or("", |facts| super::last_word(&facts.subject));
     format!(
         "for {} KvKeyspaces that depend on the old CA, such as {}. Check their status, and resume \
          any cluster of the pool that is paused or hibernated. To drop that CA anyway, annotate \

@@ -124,5 +124,5 @@ pub fn depends_on_old_ca(
         return false;
     };
     !is_loaded(credentials, new, since)
-        || issuers_in_use(credentials, since).any(|it| Some(&**it) == dropped)
+        || issuers_in_use(credentials, since).any(|issuer| Some(&**issuer) == dropped)
 }

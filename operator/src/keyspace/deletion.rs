@@ -47,8 +47,8 @@ impl Partition<'_> {
     /// stop before the partition can be released.
     fn is_gone(&self, name: &str) -> bool {
         let cluster = self.observed.cluster(name);
-        let never_returns =
-            cluster.is_some_and(|it| it.is_deleting || !(it.exists || self.place.created));
+        let never_returns = cluster
+            .is_some_and(|cluster| cluster.is_deleting || !(cluster.exists || self.place.created));
         self.observed.is_missing(name) || never_returns && self.observed.stored(name).is_err()
     }
 

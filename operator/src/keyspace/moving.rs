@@ -94,14 +94,15 @@ pub fn has_arrived(keyspace: &pb::Keyspace, id: u64) -> bool {
 /// Returns whether a move has copied all data to the target since writes to the source were frozen.
 pub fn is_complete(target: &pb::Keyspace) -> bool {
     let progress = target.progress.as_ref();
-    progress.is_some_and(|it| it.next.is_none() && it.frozen_generation != 0)
+    progress.is_some_and(|progress| progress.next.is_none() && progress.frozen_generation != 0)
 }
 
 /// Returns whether the source cluster's tombstone proves that `target` is the final, complete copy.
 pub fn is_sealed_for(source: &pb::ListResponse, target: &pb::Keyspace) -> bool {
     let frozen = target.progress.as_ref().map(|it| it.frozen_generation);
-    let is_seal =
-        |it: &pb::Tombstone| it.move_id == target.move_id && Some(it.generation) == frozen;
+    let is_seal = |tombstone: &pb::Tombstone| {
+        tombstone.move_id == target.move_id && Some(tombstone.generation) == frozen
+    };
     is_complete(target) && source.tombstones.iter().any(is_seal)
 }
 
@@ -320,8 +321,8 @@ fn configure(order: &Order, from: &pb::Keyspace, to: &pb::Keyspace) -> Option<pb
         name: order.name.clone(),
         generation: to.generation,
         settings: from.settings.clone(),
-        routes: routes.map(|it| pb::RouteChange {
-            routes: Some(it),
+        routes: routes.map(|routes| pb::RouteChange {
+            routes: Some(routes),
             commit: true,
         }),
     })

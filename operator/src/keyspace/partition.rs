@@ -127,7 +127,8 @@ impl<'a> Partition<'a> {
     }
 
     fn check_vacant(&self, cluster: &str) -> Result<(), Problem> {
-        let Some(other) = occupant(self.places, cluster).filter(|it| it.name != self.spec.name)
+        let Some(other) =
+            occupant(self.places, cluster).filter(|place| place.name != self.spec.name)
         else {
             return Ok(());
         };
@@ -159,10 +160,10 @@ impl<'a> Partition<'a> {
             let stored = self
                 .observed
                 .required(cluster)?
-                .filter(|it| it.stage() != Stage::Moved);
+                .filter(|keyspace| keyspace.stage() != Stage::Moved);
             if stored
                 .and_then(|it| it.routes.as_ref())
-                .is_some_and(|it| it.partition == *partition)
+                .is_some_and(|routes| routes.partition == *partition)
             {
                 let message = format!(
                     "KvCluster {cluster} already has partition {partition} of a keyspace with this \
@@ -248,7 +249,7 @@ impl<'a> Partition<'a> {
         let grace_ms = self
             .observed
             .cluster(&self.place.cluster)
-            .map_or(0, |it| it.grace_ms);
+            .map_or(0, |cluster| cluster.grace_ms);
         let since = UnixMs(self.observed.now_ms.saturating_sub(grace_ms));
         let (Some(credentials), Some(cluster)) = (
             followed(self.keyspace, self.observed),
@@ -256,7 +257,7 @@ impl<'a> Partition<'a> {
         ) else {
             return Ok(());
         };
-        if issuers_in_use(&credentials, since).all(|it| cluster.trusted.contains(it))
+        if issuers_in_use(&credentials, since).all(|issuer| cluster.trusted.contains(issuer))
             && is_loaded(&credentials, &cluster.signer, since)
         {
             return Ok(());

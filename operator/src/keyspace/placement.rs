@@ -34,7 +34,7 @@ pub fn uses(keyspace: &KvKeyspace, cluster: &str) -> bool {
     let places = keyspace
         .status
         .as_ref()
-        .map_or(&[][..], |it| &it.partitions);
+        .map_or(&[][..], |status| &status.partitions);
     keyspace.metadata.deletion_timestamp.is_none() && occupant(places, cluster).is_some()
 }
 
@@ -42,7 +42,9 @@ pub fn uses(keyspace: &KvKeyspace, cluster: &str) -> bool {
 pub fn is_recorded(keyspace: &KvKeyspace, places: &[PartitionStatus]) -> bool {
     places.iter().all(|place| {
         let recorded = recorded(keyspace, &place.name);
-        recorded.is_some_and(|it| it.cluster == place.cluster && it.moving_to == place.moving_to)
+        recorded.is_some_and(|partition| {
+            partition.cluster == place.cluster && partition.moving_to == place.moving_to
+        })
     })
 }
 
@@ -85,8 +87,8 @@ pub fn placed(keyspace: &KvKeyspace, observed: &Observed) -> Vec<PartitionStatus
                 .is_some_and(|it| !it.is_deleting);
         let source = observed.owned(keyspace, &place.cluster);
         let source = source.filter(|it| may_move && it.stage() == Stage::Active);
-        if let Some(id) =
-            source.and_then(|it| id_between(observed, &place.cluster, it, &spec.cluster))
+        if let Some(id) = source
+            .and_then(|keyspace| id_between(observed, &place.cluster, keyspace, &spec.cluster))
             && observed
                 .stored(&spec.cluster)
                 .is_ok_and(|stored| stored.is_none_or(|copy| copy.move_id == id))
@@ -130,7 +132,9 @@ fn located(keyspace: &KvKeyspace, spec: &PartitionSpec, observed: &Observed) -> 
     follow_move(keyspace, spec, observed, &mut place);
     follow_restore(keyspace, spec, observed, &mut place);
     let stored = observed.owned(keyspace, &place.cluster).filter(is_own);
-    if let Some(stored) = stored.filter(|it| matches!(it.stage(), Stage::Active | Stage::Frozen)) {
+    if let Some(stored) =
+        stored.filter(|keyspace| matches!(keyspace.stage(), Stage::Active | Stage::Frozen))
+    {
         (place.created, place.keys, place.used_bytes) = (true, stored.keys, stored.used_bytes);
     }
     place.endpoint = observed.endpoints(keyspace, spec, &place.cluster).join(",");
@@ -156,7 +160,9 @@ fn follow_restore(
     place: &mut PartitionStatus,
 ) {
     let has_stopped = match observed.stored(&place.cluster) {
-        Ok(stored) => stored.is_none_or(|it| matches!(it.stage(), Stage::Moved | Stage::Filling)),
+        Ok(stored) => {
+            stored.is_none_or(|keyspace| matches!(keyspace.stage(), Stage::Moved | Stage::Filling))
+        }
         Err(_) if observed.is_missing(&place.cluster) => {
             !observed.abandoned.contains(&place.cluster)
         }
@@ -218,7 +224,7 @@ pub fn rediscovered(observed: &Observed) -> Vec<PartitionStatus> {
     let rows = observed
         .homes
         .keys()
-        .filter_map(|it| Some((it, observed.stored(it).ok()??)));
+        .filter_map(|cluster| Some((cluster, observed.stored(cluster).ok()??)));
     let rows = Vec::from_iter(rows);
     let find = |name: &String| {
         let is_named =
@@ -229,7 +235,7 @@ pub fn rediscovered(observed: &Observed) -> Vec<PartitionStatus> {
         let former = copies
             .iter()
             .map(|(cluster, _)| *cluster)
-            .filter(|it| *it != home);
+            .filter(|cluster| *cluster != home);
         let mut place = PartitionStatus {
             name: name.clone(),
             cluster: home.clone(),

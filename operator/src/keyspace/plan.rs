@@ -197,7 +197,11 @@ fn maintain(
     let endpoints = |partition: &Partition<'_>| {
         observed.endpoints(keyspace, partition.spec, &partition.place.cluster)
     };
-    let table = Vec::from_iter(partitions.iter().map(|it| routed(it.spec, endpoints(it))));
+    let table = Vec::from_iter(
+        partitions
+            .iter()
+            .map(|partition| routed(partition.spec, endpoints(partition))),
+    );
     let stored = Vec::from_iter(partitions.iter().map(Partition::served));
     for (index, (partition, settings)) in partitions.iter().zip(settings).enumerate() {
         plan.add(partition.ensure(settings, route_change(&table, &stored, index)));

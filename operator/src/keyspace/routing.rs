@@ -21,10 +21,10 @@ pub fn route_change(
         partitions: wanted.to_vec(),
     };
     let is_like_wanted = |routes: Option<&pb::Routes>| {
-        owners(routes.map_or(&[], |it| &it.partitions)) == owners(wanted)
+        owners(routes.map_or(&[], |routes| &routes.partitions)) == owners(wanted)
     };
-    let current = stored[index].and_then(|it| it.routes.as_ref());
-    let commit = match stored[index].and_then(|it| it.next_routes.as_ref()) {
+    let current = stored[index].and_then(|keyspace| keyspace.routes.as_ref());
+    let commit = match stored[index].and_then(|keyspace| keyspace.next_routes.as_ref()) {
         None if current == Some(&routes) => return None,
         // If only endpoints change, no key changes its owner, so commit in one step.
         None => is_like_wanted(current) && is_named(current, &routes),

@@ -41,7 +41,7 @@ pub fn status(
                 true => message.clone(),
                 false => String::new(),
             },
-            last_transition_time: same.map_or(now, |it| it.last_transition_time),
+            last_transition_time: same.map_or(now, |condition| condition.last_transition_time),
             observed_generation: keyspace.metadata.generation,
         }
     };
@@ -85,7 +85,7 @@ pub fn warnings(keyspace: &KvKeyspace, observed: &Observed) -> Vec<Warning> {
             .is_some_and(|it| it.archived.is_some())
     };
     let warning = |place: PartitionStatus| {
-        let before = recorded(keyspace, &place.name).filter(|it| it.created);
+        let before = recorded(keyspace, &place.name).filter(|partition| partition.created);
         let name = &place.name;
         let home = &place.cluster;
         match (before, &place.moving_to) {
@@ -156,7 +156,9 @@ fn summary(
     };
     if let Some(first) = plan.problems.iter().min_by_key(rank) {
         let others = plan.problems.iter().filter(|it| *it != first);
-        let messages = std::iter::once(first).chain(others).map(|it| &*it.message);
+        let messages = std::iter::once(first)
+            .chain(others)
+            .map(|problem| &*problem.message);
         return (first.reason, Vec::from_iter(messages).join(" "));
     }
     let (reason, message) = if keyspace.metadata.deletion_timestamp.is_some() {
@@ -210,7 +212,7 @@ fn moving(place: &PartitionStatus, observed: &Observed) -> Option<String> {
         .stored(to)
         .ok()
         .flatten()
-        .map_or(0, |it| it.used_bytes);
+        .map_or(0, |keyspace| keyspace.used_bytes);
     let percent = (100 * copied / place.used_bytes.max(1)).min(100);
     Some(format!(
         "Partition {name} is moving from {from} to {to}, and {percent}% of it is copied."
@@ -233,7 +235,7 @@ fn api_server_flags(keyspace: &KvKeyspace, places: &[PartitionStatus]) -> Vec<St
         let resources = spec.resources.iter();
         resources.map(|it| format!("{it}#{}", place.endpoint))
     });
-    let overrides = Some(Vec::from_iter(overrides).join(",")).filter(|it| !it.is_empty());
+    let overrides = Some(Vec::from_iter(overrides).join(",")).filter(|joined| !joined.is_empty());
     let overrides = overrides.map(|it| format!("--etcd-servers-overrides={it}"));
     main.into_iter().chain(overrides).collect()
 }

@@ -40,7 +40,7 @@ pub fn validate(keyspace: &KvKeyspace) -> Result<Vec<Settings>, String> {
 /// Members read 0 as no limit, so a size of 0 is rejected.
 fn limit(path: &str, text: Option<&str>) -> Result<u64, String> {
     let Some(text) = text else { return Ok(0) };
-    quantity::bytes(text).filter(|it| *it > 0).ok_or_else(|| {
+    quantity::bytes(text).filter(|bytes| *bytes > 0).ok_or_else(|| {
         format!(
             "{path}: `{text}` is not a size above zero, such as 512Mi; for no limit, remove the \
              field"

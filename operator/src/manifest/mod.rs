@@ -117,8 +117,9 @@ pub fn parse(file: &str, text: &str) -> Result<KvCluster, ManifestError> {
 /// Like [`parse`]. With a name, the manifest's other clusters are ignored.
 pub fn parse_named(file: &str, text: &str, name: Option<&str>) -> Result<KvCluster, ManifestError> {
     let mut documents = read_documents(file, text)?;
-    documents.retain(|it| !is_kind(it, KIND) || name.is_none() || name_of(it) == name);
-    let document = only_cluster(file, documents).map_err(|it| with_hint(text, it))?;
+    documents
+        .retain(|document| !is_kind(document, KIND) || name.is_none() || name_of(document) == name);
+    let document = only_cluster(file, documents).map_err(|error| with_hint(text, error))?;
     decode(file, text, document, &CLUSTER_SCHEMA)
 }
 
@@ -127,7 +128,7 @@ pub fn cluster_names(file: &str, text: &str) -> Result<Vec<String>, ManifestErro
     let mut names = Vec::new();
     for document in read_documents(file, text)?
         .iter()
-        .filter(|it| is_kind(it, KIND))
+        .filter(|document| is_kind(document, KIND))
     {
         let Some(name) = name_of(document) else {
             let problem = "is missing; give the cluster a name";
@@ -163,14 +164,14 @@ fn all_of_kind<T: DeserializeOwned>(
     let mut names = BTreeSet::new();
     for document in read_documents(file, text)? {
         if document.node == Node::Null
-            || kind_of(file, &document).map_err(|it| with_hint(text, it))? != kind
+            || kind_of(file, &document).map_err(|error| with_hint(text, error))? != kind
         {
             continue;
         }
-        check_version(file, &document).map_err(|it| with_hint(text, it))?;
+        check_version(file, &document).map_err(|error| with_hint(text, error))?;
         let namespace = document
             .field("metadata")
-            .and_then(|it| it.field("namespace"));
+            .and_then(|metadata| metadata.field("namespace"));
         let namespace = namespace.and_then(Tree::text).unwrap_or("default");
         if name_of(&document).is_some_and(|name| !names.insert(format!("{namespace}/{name}"))) {
             let problem = format!("another {kind} has this name; rename one, or use two files");
@@ -310,7 +311,7 @@ fn documents(text: &str) -> Result<Vec<Tree>, serde_saphyr::Error> {
         let kind = document.field("kind").and_then(Tree::text);
         if !kind.is_some_and(|kind| kind.ends_with("List")) {
             objects.push(document);
-        } else if let Some(Node::List(items)) = document.remove("items").map(|it| it.node) {
+        } else if let Some(Node::List(items)) = document.remove("items").map(|items| items.node) {
             objects.extend(items);
         }
     }

@@ -114,7 +114,10 @@ fn begin(facts: &Facts) -> Result<Step, Note> {
 /// Returns the IDs that this object chose before its status was lost, if no cluster ever had them.
 /// New IDs would make their volume a foreign one as soon as it is provisioned.
 fn unused_stamp<'a>(facts: &Facts<'a>) -> Option<&'a Stamp> {
-    let volume = facts.volume(FIRST).ok()?.filter(|it| it.never_provided)?;
+    let volume = facts
+        .volume(FIRST)
+        .ok()?
+        .filter(|volume| volume.never_provided)?;
     let stamp = volume.stamp.as_ref().filter(|it| it.incarnation == 1)?;
     stamp
         .is_owned_by(&facts.observed.object.uid)

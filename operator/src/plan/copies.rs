@@ -116,7 +116,11 @@ fn is_outdated(facts: &Facts, copies: &Copies) -> bool {
     }) {
         return false;
     }
-    let exists = |uid: &VolumeUid| volumes.values().any(|it| it.uid == *uid && is_kept(it));
+    let exists = |uid: &VolumeUid| {
+        volumes
+            .values()
+            .any(|volume| volume.uid == *uid && is_kept(volume))
+    };
     facts.desired.asks_to_abort(&copies.id) || !copies.volumes.iter().all(exists)
 }
 

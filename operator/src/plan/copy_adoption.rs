@@ -35,7 +35,8 @@ pub(super) fn decide(facts: &Facts, copies: &Copies, verdicts: &mut Vec<Verdict>
         let why = format!("The request names ordinal {slot}, but none of the copies has it.");
         return refuse(format!("{why} To correct it, {}", another(facts, copies)));
     }
-    let is_current = |it: &&Adoption| request.is_none_or(|(token, _)| token == it.token);
+    let is_current =
+        |adoption: &&Adoption| request.is_none_or(|(token, _)| token == adoption.token);
     let adoption = copies.adoption.as_ref().filter(is_current);
     // No process of an earlier epoch may run once the settings let members start. A changed spec
     // restarts the pods too, because it may be what the adoption needs.

@@ -17,7 +17,7 @@ pub(super) fn hold(facts: &Facts, step: &Step) -> Option<Note> {
     // A volume that is gone or is going has no copy to protect.
     if facts
         .volume(slot)
-        .is_ok_and(|it| it.is_none_or(|it| it.deleting))
+        .is_ok_and(|found| found.is_none_or(|it| it.deleting))
     {
         return None;
     }

@@ -64,7 +64,8 @@ impl<'a> Facts<'a> {
             let node = member
                 .slot
                 .and_then(|slot| observed.nodes.get(&slot)?.known());
-            let works = node.is_some_and(|it| it.not_serving.is_none() && !it.is_disk_stalled);
+            let works =
+                node.is_some_and(|node| node.not_serving.is_none() && !node.is_disk_stalled);
             let is_current = member.caught_up && member.in_contact && works;
             if member.role == Role::Voter && answers && is_current {
                 facts.healthy.insert(*id);
@@ -116,7 +117,9 @@ impl<'a> Facts<'a> {
     /// Returns the volumes that may hold data but have no ownership annotations.
     pub fn unstamped(&self) -> impl Iterator<Item = (&'a Slot, &'a VolumeView)> + use<'a> {
         let volumes = self.observed.volumes.known().into_iter().flatten();
-        volumes.filter(|(_, it)| it.stamp.is_none() && !it.never_provided && !it.deleting)
+        volumes.filter(|(_, volume)| {
+            volume.stamp.is_none() && !volume.never_provided && !volume.deleting
+        })
     }
 
     pub fn operation(&self) -> Option<&'a Operation> {

@@ -110,7 +110,7 @@ fn unfinished(facts: &Facts, wanted: Restore, progress: &RestoreView) -> Note {
 /// Returns the bootstrap record while a restore has not yet led to a bootstrap request.
 pub(super) fn pending<'a>(facts: &Facts<'a>) -> Option<&'a BootstrapRecord> {
     let latch = facts.observed.record.bootstrap.as_ref();
-    latch.filter(|it| it.from_backup && it.state == BootstrapState::Pending)
+    latch.filter(|latch| latch.from_backup && latch.state == BootstrapState::Pending)
 }
 
 /// Handles hibernation and a lost volume while a restore is pending, which for a standby can be

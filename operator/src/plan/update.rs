@@ -227,7 +227,11 @@ pub(super) fn resume(
 /// Returns whether a rolling update skips this voter because it is beyond `spec.replicas` and lost
 /// or overdue. Waiting for it would deadlock, as the scale-down waits for the update.
 fn is_given_up(facts: &Facts, update: &Update, slot: Slot) -> bool {
-    let is_lost = || replace::evidence(facts).iter().any(|it| it.slot == slot);
+    let is_lost = || {
+        replace::evidence(facts)
+            .iter()
+            .any(|evidence| evidence.slot == slot)
+    };
     slot.0 >= facts.desired.replicas && (is_late(facts, update) || is_lost())
 }
 

@@ -71,8 +71,8 @@ impl<S: Side> Mover<'_, S> {
                 &target,
                 std::mem::take(&mut is_caught_up),
             );
-            let [from, to] =
-                [&source, &target].map(|it| it.keyspaces.first().cloned().unwrap_or_default());
+            let [from, to] = [&source, &target]
+                .map(|listed| listed.keyspaces.first().cloned().unwrap_or_default());
             let is_active = !source.keyspaces.is_empty() && from.stage() == Stage::Active;
             *may_be_frozen |= !is_active;
             if next.transfers_clients()

@@ -60,7 +60,7 @@ pub(super) fn restore(progress: pb::RestoreProgress) -> RestoreView {
     RestoreView {
         state,
         problem: text(&progress.message),
-        percent: percent.map(|it| it - it % PERCENT_STEP),
+        percent: percent.map(|percent| percent - percent % PERCENT_STEP),
         point: RestorePoint {
             timeline: text(&progress.timeline),
             revision: revision(progress.revision),

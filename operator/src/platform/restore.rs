@@ -96,7 +96,7 @@ fn texts(
     let text = |(key, value): (&str, &[u8])| match str::from_utf8(value) {
         Ok(text) => Some((key.to_owned(), text.to_owned())),
         Err(_) if key == KEYS && value.len() == 32 => {
-            let digits = value.iter().flat_map(|it| [it >> 4, it & 15]);
+            let digits = value.iter().flat_map(|byte| [byte >> 4, byte & 15]);
             let digits = digits.filter_map(|it| char::from_digit(it.into(), 16));
             Some((key.to_owned(), digits.collect()))
         }
@@ -108,7 +108,7 @@ fn texts(
 fn entry(secrets: &BTreeMap<String, Secret>, name: &str, key: &str) -> Result<String, String> {
     let text = texts(secrets, name)?
         .remove(key)
-        .filter(|it| !it.is_empty());
+        .filter(|text| !text.is_empty());
     text.ok_or_else(|| unusable(name, &format!("has no text in its key `{key}`")))
 }
 

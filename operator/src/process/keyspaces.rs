@@ -174,7 +174,11 @@ async fn report(key: &Key, tools: &Tools, pass: &Pass) {
     } else {
         EventType::Normal
     };
-    let note = pass.status.conditions.first().map_or("", |it| &it.message);
+    let note = pass
+        .status
+        .conditions
+        .first()
+        .map_or("", |condition| &condition.message);
     publish(tools, &regarding, type_, pass.reason.name(), note).await;
 }
 

@@ -406,7 +406,8 @@ fn more_series(status: &KvClusterStatus, now: UnixMs) -> Vec<(&'static str, Vec<
     });
     let more = conditions.chain(operation).chain(certificates);
     let verification = status.backup.iter().flat_map(|it| &it.verification);
-    let verified = verification.filter_map(|it| it.last_success_time.or(it.creation_time));
+    let verified =
+        verification.filter_map(|status| status.last_success_time.or(status.creation_time));
     let verified = verified.map(|at| (BACKUP_VERIFIED, Vec::new(), seconds(at.0)));
     more.chain(answers).chain(verified).collect()
 }

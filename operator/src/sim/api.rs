@@ -464,7 +464,8 @@ impl Store {
             let mut wanted = labels.as_object().into_iter().flatten();
             let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
             wanted.all(|(key, value)| pod["metadata"]["labels"][key] == *value)
-                && conditions.any(|it| it["type"] == "Ready" && it["status"] == "True")
+                && conditions
+                    .any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
                 && pod["metadata"]["deletionTimestamp"].is_null()
         };
         let pods = self.all("pods").into_iter();

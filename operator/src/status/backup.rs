@@ -87,7 +87,8 @@ fn verification(
         Seen::Known(Verification::Idle(current)) => Some(current.clone()),
         // While a verification runs, keep reporting the previous failure until one succeeds.
         Seen::Known(Verification::Running(current)) => {
-            let previous = previous.filter(|it| it.last_success_time == current.last_success_time);
+            let previous =
+                previous.filter(|previous| previous.last_success_time == current.last_success_time);
             Some(VerificationStatus {
                 failure: previous.and_then(|it| it.failure),
                 ..current.clone()

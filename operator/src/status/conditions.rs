@@ -171,7 +171,7 @@ pub(super) fn quorum_message(facts: &Facts) -> String {
         .filter(|id| !facts.healthy.contains(*id));
     let missing: Vec<String> = missing.map(|id| place(facts, *id)).collect();
     let why = not_serving(facts).next();
-    let why = why.map(|(slot, it)| format!(" {} reports: {}.", facts.pod(slot), it.reason));
+    let why = why.map(|(slot, why)| format!(" {} reports: {}.", facts.pod(slot), why.reason));
     match missing.is_empty() {
         true => counted,
         false => format!(

@@ -153,7 +153,9 @@ fn members_ready(facts: &Facts, inputs: &Inputs) -> Finding {
         .first()
         .map(|id| format!("Member {id} is a learner."));
     (noted(inputs, &troubles).map(|note| of_note(Truth::False, note)))
-        .or_else(|| life_in_trouble(inputs).map(|(reason, it)| finding(Truth::False, reason, it)))
+        .or_else(|| {
+            life_in_trouble(inputs).map(|(reason, message)| finding(Truth::False, reason, message))
+        })
         .or_else(|| unreachable(facts))
         .or_else(|| Some(finding(Truth::False, Reason::Learner, learner?)))
         .or_else(|| {
@@ -222,7 +224,7 @@ fn version_up_to_date(facts: &Facts, inputs: &Inputs) -> Finding {
         "Every member that responds runs {}.",
         inputs.desired.version
     );
-    (outdated_member(inputs).map(|it| finding(Truth::False, Reason::RollingOut, it)))
+    (outdated_member(inputs).map(|message| finding(Truth::False, Reason::RollingOut, message)))
         .or_else(|| unreachable(facts))
         .unwrap_or_else(|| finding(Truth::True, Reason::UpToDate, message))
 }

@@ -39,9 +39,11 @@ impl KvClusterStatus {
     pub fn main_conditions(&self) -> impl Iterator<Item = &ConditionStatus> {
         let all = self.conditions.iter();
         let has_backup = self.backup.as_ref().is_some_and(|it| it.url.is_some());
-        all.filter(move |it| match it.type_ == backup::TYPE {
+        all.filter(move |condition| match condition.type_ == backup::TYPE {
             true => has_backup,
-            false => !detailed::TYPES.iter().any(|type_| it.type_ == *type_),
+            false => !detailed::TYPES
+                .iter()
+                .any(|type_| condition.type_ == *type_),
         })
     }
 
@@ -215,7 +217,7 @@ fn quorum_status(facts: &Facts, inputs: &Inputs, previous: &KvClusterStatus) -> 
 /// Returns whether there is a quorum. The membership comes from a linearizable read, which
 /// proves a quorum even if a new leader has not heard from every follower yet (H68).
 fn quorum_state(facts: &Facts, inputs: &Inputs) -> Truth {
-    let is_stalled = conditions::not_serving(facts).any(|(_, it)| it.is_cluster_stalled);
+    let is_stalled = conditions::not_serving(facts).any(|(_, cause)| cause.is_cluster_stalled);
     match facts.membership {
         // Reads need no disk, so they also work in a cluster that cannot commit.
         Some(_) if is_stalled => Truth::False,
@@ -287,7 +289,8 @@ fn phase(facts: &Facts, inputs: &Inputs, stalled: bool) -> &'static str {
     let asleep = conditions::noted(inputs, &[Reason::Hibernated]).is_some();
     let exists = inputs.record.is_bootstrapped();
     let operation = inputs.record.operation.as_ref();
-    let stops_pods = operation.is_some_and(|it| matches!(it.kind, OperationKind::Hibernate(_)));
+    let stops_pods =
+        operation.is_some_and(|operation| matches!(operation.kind, OperationKind::Hibernate(_)));
     match quorum_state(facts, inputs) {
         _ if inputs.observed.object.deleting => "Deleting",
         _ if asleep => "Hibernated",

@@ -42,7 +42,9 @@ pub(super) fn work(facts: &Facts, inputs: &Inputs) -> Option<(Reason, String)> {
 fn was_ready(inputs: &Inputs) -> bool {
     let generation = Some(inputs.observed.object.generation);
     let mut conditions = inputs.resource.status.iter().flat_map(|it| &it.conditions);
-    conditions.any(|it| it.is(Type::Ready, Truth::True) && it.observed_generation == generation)
+    conditions.any(|condition| {
+        condition.is(Type::Ready, Truth::True) && condition.observed_generation == generation
+    })
 }
 
 fn objects(facts: &Facts, inputs: &Inputs) -> Option<String> {

@@ -166,7 +166,9 @@ pub(super) fn unready_voter(facts: &Facts, inputs: &Inputs) -> Option<String> {
         return Some(quorum_message(facts));
     }
     let unready = facts.voters.iter().find(|id| !is_ready(id))?;
-    let life = facts.member(*unready).and_then(|it| facts.life(it.slot?));
+    let life = facts
+        .member(*unready)
+        .and_then(|member| facts.life(member.slot?));
     Some(match life.map(|life| (&life.label, &life.trouble)) {
         Some((pod, Some(trouble))) => format!("{pod} is not ready: {trouble}"),
         Some((pod, None)) => format!("{pod} is not ready."),

@@ -23,7 +23,7 @@ pub(super) fn status(inputs: &Inputs) -> Option<RestoreStatus> {
         update_time: previous.update_time,
         ..current
     };
-    let follows = [&current, &previous].map(|it| it.state == RestoreState::Following);
+    let follows = [&current, &previous].map(|status| status.state == RestoreState::Following);
     let can_wait = follows == [true, true] && is_fresh(inputs, previous.update_time);
     if can_wait || current == previous {
         return Some(previous);
@@ -52,9 +52,9 @@ fn reported(inputs: &Inputs, slot: Slot, previous: &RestoreStatus) -> RestoreSta
     // Keep showing the last restored point during a failure, since a forced promotion would use it.
     let point = report
         .map(|it| &it.point)
-        .filter(|it| it.revision.is_some());
+        .filter(|point| point.revision.is_some());
     RestoreStatus {
-        state: report.map_or(RestoreState::Pending, |it| it.state),
+        state: report.map_or(RestoreState::Pending, |report| report.state),
         progress: report.and_then(|it| it.percent),
         point: point.unwrap_or(&previous.point).clone(),
         update_time: None,

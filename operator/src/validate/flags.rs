@@ -137,7 +137,9 @@ fn check_parts(
 ) {
     let run = |command: &Command| settings(&command.args, &command.env);
     let parts = parts(spec);
-    let whole = parts.iter().fold(own.clone(), |all, (_, it)| all.with(it));
+    let whole = parts
+        .iter()
+        .fold(own.clone(), |all, (_, part)| all.with(part));
     let why = match run(&whole) {
         Ok(warnings) => {
             for warning in warnings.iter().filter(|it| !own_warnings.contains(it)) {
@@ -150,7 +152,8 @@ fn check_parts(
     let mut culprits = parts.iter();
     let culprit = culprits.find(|(_, part)| run(&own.with(part)).is_err_and(|said| said == why));
     let path = culprit.map_or("spec.config", |(path, _)| path);
-    let is_unknown = |it: &EnvVar| flag_of(&it.name).is_some() && literal(it).is_none();
+    let is_unknown =
+        |variable: &EnvVar| flag_of(&variable.name).is_some() && literal(variable).is_none();
     match spec.env.iter().any(is_unknown) && why.matches("--").count() > 1 {
         // The error is about two flags, and a variable whose value is unknown may set one of them.
         true => found.warn(format!("{path}: {why}")),

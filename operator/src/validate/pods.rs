@@ -90,7 +90,8 @@ pub(super) fn check_labels(spec: &KvClusterSpec, found: &mut Findings) {
 pub(super) fn check_resources(spec: &KvClusterSpec, found: &mut Findings) {
     let requests = &spec.resources.requests;
     let limits = &spec.resources.limits;
-    let is_tiny = |text: &str| amount(text).is_some_and(|it| it > 0 && Some(it) < amount("1Mi"));
+    let is_tiny =
+        |text: &str| amount(text).is_some_and(|bytes| bytes > 0 && Some(bytes) < amount("1Mi"));
     for (field, map) in [("limits", limits), ("requests", requests)] {
         let memory = map.as_ref().and_then(|map| map.get("memory"));
         let Some(memory) = memory.filter(|memory| is_tiny(&memory.0)) else {

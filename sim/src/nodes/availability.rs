@@ -242,7 +242,8 @@ impl Drill {
         world.run_for(RESUME_MS - ELECTION_MS)?;
         let is_victim = |machine: &Machine| machine.number == self.victim.number;
         let healthy = self.voters.iter();
-        let healthy = healthy.filter(|it| self.fault.spares_the_victim() || !is_victim(it));
+        let healthy =
+            healthy.filter(|machine| self.fault.spares_the_victim() || !is_victim(machine));
         for machine in healthy.clone() {
             for check in [Check::Write, Check::Read, Check::KeepAlive] {
                 if check != Check::Write || self.fault != Fault::FullLinks {

@@ -74,7 +74,7 @@ impl Backups {
                 latency_ms,
             ),
             keys: keys.unwrap_or_default(),
-            retention_ms: Some(one_of(&[0, 6000, 15_000])).filter(|it| *it > 0),
+            retention_ms: Some(one_of(&[0, 6000, 15_000])).filter(|millis| *millis > 0),
             copies: Mutex::default(),
             standby: Mutex::default(),
         });
@@ -186,13 +186,25 @@ impl Backups {
         catalog: &Catalog,
         seen: &mut Vec<Seen>,
     ) -> Result<(), Violation> {
-        let cutoff_ms = self
-            .retention_ms
-            .map_or(0, |it| world.now_ms().saturating_sub(it));
+        let cutoff_ms = self.retention_ms.map_or(0, |retention_ms| {
+            world.now_ms().saturating_sub(retention_ms)
+        });
         // Retention deletes a superseded timeline (backup history) entirely, instead of in parts.
         let is_alone = self.bucket.folders().len() == 1;
-        seen.retain(|it| cutoff_ms < if is_alone { it.at_ms } else { it.written_ms });
-        let spans = Vec::from_iter(catalog.timelines.iter().map(|it| (it, it.spans())));
+        seen.retain(|sample| {
+            cutoff_ms
+                < if is_alone {
+                    sample.at_ms
+                } else {
+                    sample.written_ms
+                }
+        });
+        let spans = Vec::from_iter(
+            catalog
+                .timelines
+                .iter()
+                .map(|timeline| (timeline, timeline.spans())),
+        );
         for Seen {
             at_ms,
             timeline,
@@ -203,7 +215,7 @@ impl Backups {
             let found = spans
                 .iter()
                 .filter(|(it, _)| it.name == *timeline)
-                .flat_map(|it| &it.1);
+                .flat_map(|entry| &entry.1);
             let has =
                 |span: &Span| (span.from.position.index..=span.to.position.index).contains(index);
             ensure(found.clone().any(has), "archive-keeps", || {
@@ -331,7 +343,7 @@ impl Backups {
         let bucket = self.bucket.freeze();
         let machine = old.fork(SimDisk::new(0), tape.next_u64());
         let archive = self.archive(&bucket);
-        let store = old.program.lock().clone().and_then(|it| it.store);
+        let store = old.program.lock().clone().and_then(|program| program.store);
         let list = || {
             let folders = bucket.children().expect("a copy never fails").into_iter();
             Vec::from_iter(
@@ -343,9 +355,9 @@ impl Backups {
         let before = list();
         machine.disk.set_capacity(64 << 20);
         if let Some(program) = &mut *machine.program.lock() {
-            program.store = store.map(|it| Store {
+            program.store = store.map(|store| Store {
                 archive: archive.clone(),
-                ..it
+                ..store
             });
             program.config.start = Start::Static {
                 initial_cluster: vec![InitialMember {
@@ -367,7 +379,7 @@ impl Backups {
         let restored = restore(&archive, &Selector::default(), &to, &mut |_, _| Ok(()));
         let is_safe = before
             .iter()
-            .all(|it| after.iter().any(|kept| kept.name == it.name))
+            .all(|object| after.iter().any(|kept| kept.name == object.name))
             && report
                 .as_ref()
                 .is_some_and(|it| it.health == Health::Misconfigured)
@@ -406,7 +418,7 @@ pub fn await_backup(world: &World, machine: &Machine) -> Result<(), Violation> {
 
 fn is_short_of_space(machine: &Machine) -> bool {
     let space = machine.disk.door().space();
-    space.is_ok_and(|it| it.free_bytes < it.total_bytes / 4)
+    space.is_ok_and(|space| space.free_bytes < space.total_bytes / 4)
 }
 
 fn failed(what: impl Display) -> impl FnOnce(Error) -> Violation {
@@ -446,7 +458,7 @@ fn check_reached(catalog: &Catalog, report: &Report) -> Result<(), Violation> {
     else {
         return Ok(());
     };
-    let reached = newest.spans().last().map(|it| it.to.position.index);
+    let reached = newest.spans().last().map(|span| span.to.position.index);
     ensure(
         newest.name != name || reached >= Some(end.position.index),
         "archive-reaches",
@@ -479,7 +491,7 @@ fn check_restores(world: &World, archive: &Archive, tape: &mut Tape) -> Result<(
                 );
                 if restored
                     .as_ref()
-                    .is_err_and(|it| it.to_string().contains("below feature level 4"))
+                    .is_err_and(|error| error.to_string().contains("below feature level 4"))
                 {
                     continue;
                 }

@@ -161,7 +161,7 @@ impl Bucket for SimBucket {
             let (bytes, _) = found.ok_or_else(|| BucketError::NotFound(name.to_owned()))?;
             Ok(range.map_or_else(
                 || bytes.clone(),
-                |it| bytes.slice(it.start as usize..it.end as usize),
+                |range| bytes.slice(range.start as usize..range.end as usize),
             ))
         })
     }

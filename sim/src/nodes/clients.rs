@@ -113,7 +113,8 @@ fn ask_to_stop(world: &World, machine: &Machine, tape: &mut Tape) -> Option<()> 
     let has_fixed_voters = options.changes_ms == 0 && options.data_loss == 0 && !options.operator;
     if verdict.allowed && has_fixed_voters && (1..now.term).contains(&before.term) {
         let machines = world.machines.iter();
-        let down = machines.filter(|it| it.number != machine.number && it.is_down_since(since_ns));
+        let down = machines
+            .filter(|other| other.number != machine.number && other.is_down_since(since_ns));
         let down = down.count() as u64;
         let is_safe = down == 0 || 2 * (down + 1) < options.voters;
         world.observer.ensure(is_safe, "keeps-quorum", || {
@@ -283,7 +284,10 @@ async fn answer_call(call: service::Call<'_>, request: Request) -> Result<Answer
                 ..RangeRequest::new(interval(key))
             };
             let mut lists = OnceLock::new();
-            let mut result = call.in_pieces(&lists).range(request, |it, _| it).await?;
+            let mut result = call
+                .in_pieces(&lists)
+                .range(request, |result, _| result)
+                .await?;
             for mut list in lists.take().unwrap_or_default().lists {
                 result.kvs.clear();
                 while let Some(Piece::Pairs(pairs)) = list.next_piece()? {

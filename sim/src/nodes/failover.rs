@@ -57,7 +57,7 @@ fn break_link(world: &World, from: &Machine, to: &Machine, rejects: bool) {
 pub fn leader(world: &World) -> Option<Arc<Machine>> {
     let leads = |machine: &&Arc<Machine>| {
         let status = machine.status();
-        status.is_some_and(|it| it.leader != 0 && it.leader == it.member_id)
+        status.is_some_and(|status| status.leader != 0 && status.leader == status.member_id)
     };
     world.machines.iter().find(leads).cloned()
 }
@@ -78,7 +78,7 @@ pub fn drill(world: &Arc<World>) -> Result<(), Violation> {
     followers.retain(|it| it.number != leader.number);
     let mut tape = Tape::new(world.random());
     let follower = tape.pick(&followers).expect("there are three voters");
-    let term = || leader.status().map(|it| (it.term, it.leader));
+    let term = || leader.status().map(|status| (status.term, status.leader));
     let before = term();
     for _ in 0..DRILL_FLAPS {
         break_link(world, follower, &leader, tape.chance(700));

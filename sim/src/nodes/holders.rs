@@ -122,7 +122,7 @@ fn check_alive(world: &World, id: LeaseId, attached: i64, promised_ms: u64) {
             .reader()
             // A mirror learns of a lease only when it takes over.
             .filter(|reader| reader.is_open())
-            .is_some_and(|it| it.revision().0 >= attached && it.lease(id).is_none());
+            .is_some_and(|reader| reader.revision().0 >= attached && reader.lease(id).is_none());
         world.observer.ensure(
             !has_ended || world.now_ms() >= promised_ms,
             "lease-never-early",

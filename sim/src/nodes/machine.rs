@@ -170,12 +170,10 @@ impl Machine {
         Arc::new(Self {
             name: format!("{}{FORK}", self.name.trim_end_matches(FORK)),
             disk,
-            program: Mutex::new(
-                self.program
-                    .lock()
-                    .clone()
-                    .map(|it| Program { store: None, ..it }),
-            ),
+            program: Mutex::new(self.program.lock().clone().map(|program| Program {
+                store: None,
+                ..program
+            })),
             binary: Mutex::new(self.binary.lock().newest_so_far()),
             old_version: Mutex::new(self.old_version.lock().clone()),
             ..Arc::into_inner(blank).expect("there is no other reference to it")
@@ -509,7 +507,11 @@ impl Machine {
 
     /// Describes the data that the node reports as damaged or under repair.
     pub fn damage(&self) -> Option<String> {
-        let report = self.node()?.handle.damage().map(|it| it.report.clone());
+        let report = self
+            .node()?
+            .handle
+            .damage()
+            .map(|damage| damage.report.clone());
         report
             .or((self.phase()? == Phase::Repairing)
                 .then(|| "the WAL or the revision log".to_owned()))

@@ -246,7 +246,7 @@ fn judge(world: &World) -> Result<Summary, Violation> {
     let watched = world.watched.lock();
     watched
         .iter()
-        .try_for_each(|it| guarantees::judge(it, &revisions, &world.compactions.lock()))?;
+        .try_for_each(|watch| guarantees::judge(watch, &revisions, &world.compactions.lock()))?;
     Ok(Summary {
         hash: world.threads.hash(),
         seconds: world.now_ms() / 1000,

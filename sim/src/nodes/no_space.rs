@@ -67,8 +67,7 @@ fn write(world: &World, machine: &Machine) -> Result<(), Violation> {
     };
     let swap = call(world, machine, swap);
     copy_from(world, machine);
-    let is_rejected =
-        |it: &Answer| matches!(it, Answer::Refused(why) if *why == errors::NO_SPACE.message);
+    let is_rejected = |answer: &Answer| matches!(answer, Answer::Refused(why) if *why == errors::NO_SPACE.message);
     let level = machine.reader().map(|it| it.members().feature_level);
     let is_swap_right = match level >= Some(FeatureLevel::GUARDED_UPDATES) {
         true => matches!(

@@ -147,7 +147,7 @@ fn is_intact(world: &World) -> Result<(), Violation> {
         }));
         let agree = states
             .iter()
-            .all(|it| it.0.is_some() && *it == (states[0].0, None));
+            .all(|state| state.0.is_some() && *state == (states[0].0, None));
         ensure(agree, "repairs", || {
             format!("the members' hashes and damage are {states:?}")
         })

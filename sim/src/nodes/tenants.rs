@@ -99,7 +99,7 @@ impl Tenant<'_> {
             let found = call.keyspaces(Some(name)).await.ok()?.keyspaces;
             let op = op(
                 name.into(),
-                found.first().map_or(0, |it| it.keyspace.generation),
+                found.first().map_or(0, |listed| listed.keyspace.generation),
             );
             Some(call.change_keyspace(op).await.ok()?.created.0)
         })?
@@ -332,12 +332,18 @@ impl Tenant<'_> {
             let is_served = match attempt {
                 0 => call.revoke(id).await.is_ok(),
                 1 => call.put(leased).await.is_ok(),
-                2 => call.keep_alive(id).await.is_ok_and(|it| it.1.is_some()),
+                2 => call
+                    .keep_alive(id)
+                    .await
+                    .is_ok_and(|response| response.1.is_some()),
                 3 => call
                     .time_to_live(id, true)
                     .await
-                    .is_ok_and(|it| it.1.is_some()),
-                _ => call.leases().await.is_ok_and(|it| it.1.contains(&id)),
+                    .is_ok_and(|response| response.1.is_some()),
+                _ => call
+                    .leases()
+                    .await
+                    .is_ok_and(|response| response.1.contains(&id)),
             };
             Some((id, is_served))
         })??;

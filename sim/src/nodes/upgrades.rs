@@ -111,7 +111,8 @@ fn check_old_members(world: &World) {
             .members
             .values()
             .filter(|member| member.has_started());
-        let mut old = started.filter(|it| *world.machine_of(it).binary.lock() == Binary::Old);
+        let mut old =
+            started.filter(|member| *world.machine_of(member).binary.lock() == Binary::Old);
         let old = old.next().filter(|_| members.feature_level > old_level);
         world.observer.ensure(old.is_none(), "level-supported", || {
             format!("the feature level was raised although {old:?} was never upgraded")

@@ -74,8 +74,9 @@ pub fn write(run: &Run, topology: Topology) -> Result<()> {
 fn filled(text: &str, run: &Run, topology: Topology, node: Node, token: &str) -> String {
     let family = topology.primary();
     let first = Node::FIRST.address(family);
-    let ranges = topology.each(|it| format!(r#"[{{"subnet": "{}"}}]"#, node.pods(it)));
-    let routes = topology.each(|it| format!(r#"{{"dst": "{}"}}"#, it.choose("0.0.0.0/0", "::/0")));
+    let ranges = topology.each(|family| format!(r#"[{{"subnet": "{}"}}]"#, node.pods(family)));
+    let routes =
+        topology.each(|family| format!(r#"{{"dst": "{}"}}"#, family.choose("0.0.0.0/0", "::/0")));
     text.replace("{{RUN}}", &run.shown())
         .replace("{{NODE_DIR}}", &run.node(node).to_string_lossy())
         .replace("{{CGROUP}}", &run.cgroup_of(node))

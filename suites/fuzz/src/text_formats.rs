@@ -37,7 +37,7 @@ pub fn jwt(bytes: &[u8]) {
     assert_eq!(verify(&String::from_utf8_lossy(bytes)), None);
     let line_end = bytes.iter().position(|byte| *byte == b'\n');
     let (header, claims) = bytes.split_at(line_end.unwrap_or(0));
-    let message = [header, claims].map(|it| BASE64.encode(it)).join(".");
+    let message = [header, claims].map(|part| BASE64.encode(part)).join(".");
     let signature = BASE64.encode(hmac::sign(key, message.as_bytes()));
     if let Some(credentials) = verify(&format!("{message}.{signature}")) {
         let claims: Value = serde_json::from_slice(claims).expect("accepted claims are JSON");

@@ -67,7 +67,7 @@ fn quorate(stage: &Stage, line: &str) -> Result<Value> {
 
 /// Returns the CPU per put and the leader's peak memory, with or without backup.
 fn sample(stage: &Stage, archive: Option<&Archive>, rate: f64) -> Result<[f64; 2]> {
-    let cluster = archive.map_or_else(|| stage.start(QUORATE), |it| it.cluster(stage))?;
+    let cluster = archive.map_or_else(|| stage.start(QUORATE), |archive| archive.cluster(stage))?;
     let load = stage.load(
         &cluster,
         &format!("--keys=100000 --rate={rate} --for=15s put"),
@@ -126,7 +126,7 @@ fn loss(stage: &Stage) -> Result<Vec<String>> {
     let last = quorate(stage, &format!("put last x --endpoints={endpoints}"))?;
     (0..3).for_each(|slot| cluster.kill(slot));
     let restored = quorate(stage, &format!("backup verify {}", archive.args))?;
-    let [last, restored] = [&last["header"], &restored].map(|it| it["revision"].as_f64());
+    let [last, restored] = [&last["header"], &restored].map(|output| output["revision"].as_f64());
     let seconds = (last.context("no revision")? - restored.context("no revision")?) / RATE;
     println!("  the last {seconds:.1} s of writes are lost, with an interval of 5 s");
     Ok(Vec::from_iter(above("the loss in seconds", seconds, 6.0)))

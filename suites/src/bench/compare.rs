@@ -34,11 +34,11 @@ impl Sample {
 /// Selects one measurement from a `Sample`.
 type Figure = fn(&Sample) -> f64;
 
-const PER_SECOND: Figure = |it| it.per_second;
-const P50: Figure = |it| it.p50_ms;
-const P99: Figure = |it| it.p99_ms;
-const CPU: Figure = |it| it.cpu_us;
-const MEMORY: Figure = |it| it.memory;
+const PER_SECOND: Figure = |sample| sample.per_second;
+const P50: Figure = |sample| sample.p50_ms;
+const P99: Figure = |sample| sample.p99_ms;
+const CPU: Figure = |sample| sample.cpu_us;
+const MEMORY: Figure = |sample| sample.memory;
 
 /// The latencies that must be no worse than etcd's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ fn column(rounds: &[Sample], figure: Figure) -> Vec<f64> {
 }
 
 fn ratio(samples: &[Vec<Sample>], which: u16, figure: Figure) -> Ratio {
-    let [ours, theirs] = [which, ETCD].map(|it| column(&samples[usize::from(it)], figure));
+    let [ours, theirs] = [which, ETCD].map(|server| column(&samples[usize::from(server)], figure));
     Ratio::of(&ours, &theirs)
 }
 
@@ -80,7 +80,7 @@ impl Comparison<'_> {
         report.print_heading(self.table, &heading);
         for ((which, server), rounds) in (0..).zip(stage.servers).zip(samples) {
             let [per_second, p50, p99, cpu, memory] =
-                [PER_SECOND, P50, P99, CPU, MEMORY].map(|it| median(&column(rounds, it)));
+                [PER_SECOND, P50, P99, CPU, MEMORY].map(|figure| median(&column(rounds, figure)));
             let title = if which == ETCD { self.title } else { "" };
             let memory = self.memory.map(|unit| format!("{memory:.0} {unit}"));
             let line = format!(
@@ -100,7 +100,7 @@ impl Comparison<'_> {
     fn cells(&self, samples: &[Vec<Sample>]) -> Vec<String> {
         let cell = |figure, decimals| {
             let [ours, theirs] =
-                [QUORATE, ETCD].map(|it| column(&samples[usize::from(it)], figure));
+                [QUORATE, ETCD].map(|server| column(&samples[usize::from(server)], figure));
             pair(median(&ours), median(&theirs), decimals)
         };
         let latency = |figure| match self.latency {

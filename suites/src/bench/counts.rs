@@ -65,7 +65,7 @@ fn record(
         let cluster = stage.start_secured(which, is_tls)?;
         // A lone client uses the first endpoint, so that must be the same role in every run.
         let leader = leader(&stage.tools.etcdctl, &cluster)?;
-        let endpoints = [0, 1, 2].map(|it| cluster.endpoint((leader + it) % 3));
+        let endpoints = [0, 1, 2].map(|offset| cluster.endpoint((leader + offset) % 3));
         for ((_, program, args), figures) in loads.iter().zip(&mut figures) {
             let args = format!("--endpoints={} {args}", endpoints.join(","));
             figures.extend(count(&cluster, offsets, program, &args)?);
@@ -123,7 +123,7 @@ fn count(
     let switch = |is_on| {
         counters
             .iter_mut()
-            .try_for_each(|it| it.command(if is_on { "enable" } else { "disable" }))
+            .try_for_each(|counter| counter.command(if is_on { "enable" } else { "disable" }))
     };
     let measured = Measured::run_with(program, cluster, args, switch)?;
     let mut sums = vec![0.0; 3];

@@ -127,7 +127,8 @@ fn record(stage: &Stage, title: &str, signal: Signal, gaps: &[Vec<f64>], report:
     report.print_heading(Table::Failover, &heading);
     let ours = &gaps[usize::from(QUORATE)];
     let theirs = &gaps[usize::from(ETCD)];
-    let ratios = |gaps| [median, p90].map(|it| ratio(gaps, theirs, stage.options.rounds, it));
+    let ratios =
+        |gaps| [median, p90].map(|statistic| ratio(gaps, theirs, stage.options.rounds, statistic));
     for ((which, server), gaps) in (0..).zip(stage.servers).zip(gaps) {
         let [of_median, of_p90] = ratios(gaps).map(|it| it.to_string());
         println!(

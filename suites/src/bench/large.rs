@@ -97,7 +97,7 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
             report.add(Table::Large, &row, outcome.cells(), None);
             outcomes.push(outcome);
         }
-        let [theirs, ours] = [ETCD, QUORATE].map(|it| outcomes[usize::from(it)]);
+        let [theirs, ours] = [ETCD, QUORATE].map(|server| outcomes[usize::from(server)]);
         let times = ours.best.offered / theirs.best.offered;
         println!("{title}: Quorate sustains {times:.1} times etcd's rate");
         let missed = missed_goals(ours, times).map(|what| format!("{title}: {what}"));

@@ -170,7 +170,7 @@ pub fn figures<const N: usize>(line: &str) -> Result<[f64; N]> {
         let numbers = line
             .strip_prefix("end ")?
             .split(' ')
-            .map(|it| it.parse().ok());
+            .map(|figure| figure.parse().ok());
         numbers.collect::<Option<Vec<f64>>>()?.try_into().ok()
     };
     parse().with_context(|| format!("unexpected output from the load generator: {line:?}"))

@@ -177,7 +177,7 @@ fn round(row: &Row, scale: f64, tools: &etcd::Tools, cluster: &Cluster) -> Resul
         .context("cannot start etcd's load tool")?;
     let cpu = cluster.cpu_seconds()? - before;
     let text = String::from_utf8_lossy(&output.stdout);
-    let rejected = rejected(&text).filter(|it| output.status.success() && *it < total / 10);
+    let rejected = rejected(&text).filter(|count| output.status.success() && *count < total / 10);
     let Some(rejected) = rejected else {
         bail!("the load tool failed on \"{}\":\n{text}", row.title());
     };

@@ -19,12 +19,16 @@ const LOADS: &[(&str, &str, Option<Memory>)] = &[
     (
         "watch: 100,000 watchers, one key each",
         "--connections=100 --clients=1000 --watchers=100000 --keys=100000 --rate=1000 watch",
-        Some(("B per watcher", |it| it.setup_bytes.max(0.0) / 100_000.0)),
+        Some(("B per watcher", |sample| {
+            sample.setup_bytes.max(0.0) / 100_000.0
+        })),
     ),
     (
         "watch: 1,000 watchers of one key",
         "--connections=100 --clients=1000 --watchers=1000 --rate=20 watch",
-        Some(("B per watcher", |it| it.setup_bytes.max(0.0) / 1_000.0)),
+        Some(("B per watcher", |sample| {
+            sample.setup_bytes.max(0.0) / 1_000.0
+        })),
     ),
     (
         "watch: 1,000 watchers on ten streams",
@@ -92,7 +96,7 @@ fn compare(
         let measured = stage.load(&stage.start(which)?, args)?;
         Ok(Sample::new(
             &measured,
-            memory.map_or(0.0, |it| it.1(&measured)),
+            memory.map_or(0.0, |memory| memory.1(&measured)),
         ))
     })?;
     let comparison = Comparison {
@@ -132,8 +136,8 @@ fn expiry(stage: &Stage, report: &mut Report) -> Result<()> {
                 .map(|it| Vec::from_iter(it.iter().map(figure))),
         )
     };
-    let seconds = column(|it| it.seconds);
-    let p99_ms = column(|it| it.p99_ms);
+    let seconds = column(|sample| sample.seconds);
+    let p99_ms = column(|sample| sample.p99_ms);
     report.print_heading(Table::Expiry, EXPIRY);
     for (at, server) in stage.servers.iter().enumerate() {
         println!(

@@ -191,8 +191,9 @@ fn suite(program: &Path, dir: &Path, bucket: &Bucket<'_>) -> Result<()> {
             &Vec::from_iter(line.split_whitespace()),
         )
     };
-    let keys =
-        |line: &str| run(line).map(|it| Vec::from_iter(it.lines().skip(1).map(str::to_owned)));
+    let keys = |line: &str| {
+        run(line).map(|output| Vec::from_iter(output.lines().skip(1).map(str::to_owned)))
+    };
     site.start_all("")?;
     for line in ["put a 1", "backup wait", "backup keep early", "put b 2"] {
         run(line)?;

@@ -212,7 +212,7 @@ impl Session {
             .with_context(|| request.clone())?;
         let revision = answers[0]["header"]["revision"]
             .as_str()
-            .and_then(|it| it.parse().ok());
+            .and_then(|text| text.parse().ok());
         self.revision = self.revision.max(revision.unwrap_or(0));
         self.record.push((
             request,
@@ -247,7 +247,9 @@ pub(super) fn exchange(
 /// duplicate `error` field, which etcd sent up to 3.5 and Quorate still sends.
 pub(super) fn masked(path: &str, mut value: Value) -> Value {
     match &mut value {
-        Value::Array(all) => all.iter_mut().for_each(|it| *it = masked(path, it.take())),
+        Value::Array(all) => all
+            .iter_mut()
+            .for_each(|item| *item = masked(path, item.take())),
         Value::Object(fields) => fields.retain(|name, field| {
             *field = masked(path, field.take());
             match (name.as_str(), field) {

@@ -110,7 +110,8 @@ fn renumber(value: &mut Value, change: &dyn Fn(i64) -> i64) {
         Value::Array(all) => all.iter_mut().for_each(|it| renumber(it, change)),
         Value::Object(fields) => {
             for (name, field) in fields {
-                match number(field).filter(|it| *it > 0 && REVISIONS.contains(&name.as_str())) {
+                match number(field).filter(|value| *value > 0 && REVISIONS.contains(&name.as_str()))
+                {
                     Some(revision) => *field = change(revision).to_string().into(),
                     None => renumber(field, change),
                 }

@@ -122,7 +122,9 @@ fn number(value: &Value) -> i64 {
 /// Removes the response fields that may differ between servers, and reduces an error to its code.
 fn comparable(mut value: Value) -> Value {
     match &mut value {
-        Value::Array(all) => all.iter_mut().for_each(|it| *it = comparable(it.take())),
+        Value::Array(all) => all
+            .iter_mut()
+            .for_each(|item| *item = comparable(item.take())),
         Value::Object(fields) if fields.contains_key("code") => return fields["code"].clone(),
         Value::Object(fields) => fields.retain(|name, field| {
             *field = comparable(field.take());

@@ -268,7 +268,7 @@ fn failover(admin: &Admin<'_>) -> Result<()> {
     let all_see = |cluster: &Cluster, value: &str| {
         wait::until(&format!("every watcher sees {value}"), PATIENCE, || {
             drop(admin.ctl(cluster, next, &format!("put a {value}")));
-            (logs.iter()).all(|log| shell::read(log).is_ok_and(|it| it.contains(value)))
+            (logs.iter()).all(|log| shell::read(log).is_ok_and(|text| text.contains(value)))
         })
         .with_context(|| {
             let printed = logs.iter().filter_map(|log| shell::read(log).ok());

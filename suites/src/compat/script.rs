@@ -79,7 +79,7 @@ fn step(line: &str) -> Result<Step> {
     let Some(directive) = line.strip_prefix('@') else {
         let masked = line.starts_with('~');
         let line = line.trim_start_matches('~').trim();
-        let (lines, line) = match line.strip_prefix('&').and_then(|it| it.split_once(' ')) {
+        let (lines, line) = match line.strip_prefix('&').and_then(|rest| rest.split_once(' ')) {
             Some((lines, line)) => (Some(lines.parse()?), line),
             None => (None, line),
         };

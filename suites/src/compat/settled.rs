@@ -64,7 +64,7 @@ pub fn disquiet(members: &[Member], dead: &BTreeSet<String>, statuses: &[Value])
     let leader = format!("{:x}", first.leader);
     if members
         .iter()
-        .any(|it| it.id == leader && dead.contains(&it.endpoint))
+        .any(|member| member.id == leader && dead.contains(&member.endpoint))
     {
         return Some(format!("{} still follows a dead leader", first.endpoint));
     }

@@ -103,11 +103,12 @@ pub fn run(
     };
     let wrong = std::thread::scope(|scope| {
         let work = &work;
-        let workers =
-            Vec::from_iter((0..WORKERS).map(|it| scope.spawn(move || work(BASE_PORT + 10 * it))));
+        let workers = Vec::from_iter(
+            (0..WORKERS).map(|worker| scope.spawn(move || work(BASE_PORT + 10 * worker))),
+        );
         let results = workers
             .into_iter()
-            .map(|it| it.join().ok().context("a worker panicked")?);
+            .map(|worker| worker.join().ok().context("a worker panicked")?);
         results.sum::<Result<usize>>()
     })?;
     println!("startup: {count} configurations, {wrong} unexpected results");
@@ -154,13 +155,16 @@ fn flag_cases(etcd: &Path) -> Result<Vec<Case>> {
         let flag = words.next().unwrap_or_default();
         let listed = unusual.iter().find_map(|entry| {
             let (flags, values) = entry.split_once(": ")?;
-            flags.split(' ').any(|it| it == flag).then_some(values)
+            flags
+                .split(' ')
+                .any(|given| given == flag)
+                .then_some(values)
         });
         let listed = listed.with_context(|| format!("unusual-values lacks {flag}"))?;
         // Skip defaults that contain a port, which may be in use, or that are only descriptions.
         let default = words
             .next()
-            .filter(|it| !it.contains([':', '{']) && *it != "''");
+            .filter(|word| !word.contains([':', '{']) && *word != "''");
         let variable = format!("ETCD_{}", flag.to_uppercase().replace('-', "_"));
         let values = ["''"].into_iter().chain(default).chain(listed.split(' '));
         let scripts = values.map(|value| format!("serve --{flag}={value}"));
@@ -205,8 +209,9 @@ impl Bench<'_> {
             has_exited = !matches!(server.try_wait(), Ok(None));
             has_exited || ready.recv(&mut [0; 64]).is_ok()
         });
-        let has_written =
-            settled.is_ok() && !has_exited && sh(write)?.status().is_ok_and(|it| it.success());
+        let has_written = settled.is_ok()
+            && !has_exited
+            && sh(write)?.status().is_ok_and(|status| status.success());
         server.kill()?;
         server.wait()?;
         let log = fs::read(dir.join("log"))?;

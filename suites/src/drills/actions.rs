@@ -225,7 +225,7 @@ fn rewind(drill: &mut Drill) -> Result<()> {
 }
 
 pub fn entries(dir: &Path) -> Result<Vec<PathBuf>> {
-    let mut all = Vec::from_iter(fs::read_dir(dir)?.flatten().map(|it| it.path()));
+    let mut all = Vec::from_iter(fs::read_dir(dir)?.flatten().map(|entry| entry.path()));
     all.sort();
     Ok(all)
 }

@@ -101,7 +101,7 @@ pub fn check_encryption(drill: &Drill) -> Result<()> {
     // `backup choose` needs no key, and writes only names.
     for path in files(&drill.dir.join("bucket"))?
         .iter()
-        .filter(|it| !it.contains("/lineage/"))
+        .filter(|path| !path.contains("/lineage/"))
     {
         let is_plain = fs::read(path).is_ok_and(|object| object.get(KEY_ID) == Some(&[0; 8]));
         ensure!(

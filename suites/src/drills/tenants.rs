@@ -452,7 +452,7 @@ impl TenantDrill {
         let mut all = listed["keyspaces"].as_array().into_iter().flatten();
         let state = all
             .find(|it| it["name"] == NAMES[who])
-            .and_then(|it| it["state"].as_str());
+            .and_then(|keyspace| keyspace["state"].as_str());
         Ok(state.unwrap_or_default().to_owned())
     }
 }

@@ -72,7 +72,7 @@ impl Load {
         std::thread::scope(|scope| {
             let watcher = scope.spawn(|| self.watch());
             let mut clients =
-                Vec::from_iter((0..WRITERS).map(|it| scope.spawn(move || self.write(it))));
+                Vec::from_iter((0..WRITERS).map(|writer| scope.spawn(move || self.write(writer))));
             clients.push(scope.spawn(|| self.keep_alive()));
             let mut results = vec![work()];
             self.stop.store(true, Ordering::Relaxed);

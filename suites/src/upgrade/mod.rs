@@ -57,7 +57,7 @@ pub fn run(release: Release) -> Result<()> {
             }
             load.compare_hashes()?;
             url.iter()
-                .try_for_each(|it| check_backup(&cluster, it, [&old, &new.program]))?;
+                .try_for_each(|url| check_backup(&cluster, url, [&old, &new.program]))?;
         }
         has_risen = upgrade_and_raise(&mut cluster, &load, &new.program, release)?;
         Ok(())

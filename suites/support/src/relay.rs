@@ -51,7 +51,7 @@ impl Relay {
         let state = Arc::clone(&relay.state);
         spawn(move || {
             for client in listener.incoming().flatten() {
-                if with(&state, |it| it.is_dropped) {
+                if with(&state, |state| state.is_dropped) {
                     break;
                 }
                 // The client sees a failure as a closed connection.
@@ -81,7 +81,7 @@ impl Relay {
 
 impl Drop for Relay {
     fn drop(&mut self) {
-        with(&self.state, |it| it.is_dropped = true);
+        with(&self.state, |state| state.is_dropped = true);
         self.set(Link::Closed);
         // This wakes the listener.
         let _ = TcpStream::connect(self.endpoint());
@@ -93,7 +93,7 @@ fn with<T>(state: &Mutex<State>, action: impl FnOnce(&mut State) -> T) -> T {
 }
 
 fn connect(client: TcpStream, target: u16, state: &Arc<Mutex<State>>) -> Result<()> {
-    if with(state, |it| it.link == Link::Closed) {
+    if with(state, |state| state.link == Link::Closed) {
         return Ok(());
     }
     let server = TcpStream::connect(("127.0.0.1", target))?;
@@ -114,10 +114,10 @@ fn connect(client: TcpStream, target: u16, state: &Arc<Mutex<State>>) -> Result<
 fn forward(mut from: TcpStream, mut to: TcpStream, is_response: bool, state: &Mutex<State>) {
     let mut buffer = [0; 16 << 10];
     while let Ok(len @ 1..) = from.read(&mut buffer) {
-        while with(state, |it| it.link == Link::Frozen) {
+        while with(state, |state| state.link == Link::Frozen) {
             sleep(Duration::from_millis(10));
         }
-        match with(state, |it| it.link) {
+        match with(state, |state| state.link) {
             Link::Closed => break,
             Link::Delayed(delay) if is_response => sleep(delay),
             Link::Throttled(rate) if is_response => {

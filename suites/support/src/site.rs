@@ -52,7 +52,7 @@ impl Site {
 
     /// Returns the client addresses of all members.
     pub fn endpoints(&self) -> String {
-        Vec::from_iter((0..self.size()).map(|it| self.endpoint(it))).join(",")
+        Vec::from_iter((0..self.size()).map(|member| self.endpoint(member))).join(",")
     }
 
     /// Returns a member's peer URL.
@@ -65,7 +65,7 @@ impl Site {
 
     /// Returns the flags that `snapshot restore` and `node` have in common.
     pub fn identity(&self, member: usize) -> String {
-        let all = (0..self.size()).map(|it| format!("m{it}={}", self.peer_url(it)));
+        let all = (0..self.size()).map(|member| format!("m{member}={}", self.peer_url(member)));
         format!(
             "--name=m{member} --data-dir={} --initial-advertise-peer-urls={} --initial-cluster={}",
             self.data(member).display(),

@@ -51,7 +51,7 @@ pub fn queries() -> Result<Vec<Query>> {
     for (_, dashboard) in dashboards()? {
         let is_operator = dashboard["uid"] == "quorate-operator";
         let prefix = if is_operator { "Operator/" } else { "" };
-        for panel in panels(&dashboard).flat_map(|it| panels(it).chain([it])) {
+        for panel in panels(&dashboard).flat_map(|panel| panels(panel).chain([panel])) {
             let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
             let columns = &panel["transformations"][1]["options"]["renameByName"];
             for target in panel["targets"].as_array().into_iter().flatten() {

@@ -91,7 +91,7 @@ impl Prometheus {
         wait::until("the first scrapes", Duration::from_mins(1), || {
             server
                 .query("sum_over_time(up[5s]) > 2", Period::now())
-                .is_ok_and(|it| !it.is_empty())
+                .is_ok_and(|series| !series.is_empty())
         })
         .with_context(|| shell::read(&log).unwrap_or_default())?;
         Ok(server)

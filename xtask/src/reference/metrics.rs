@@ -52,7 +52,7 @@ fn family(line: &str) -> Result<String> {
     let [name, kind, labels, help] = Vec::from_iter(line.splitn(4, ' '))[..] else {
         bail!("families.txt: {line:?} needs a name, a type, labels and a help text");
     };
-    let labels = Vec::from_iter(labels.split(',').filter(|it| *it != "-").map(code));
+    let labels = Vec::from_iter(labels.split(',').filter(|label| *label != "-").map(code));
     let kind = kind.trim_end_matches("_vec");
     Ok(row(&[&code(name), kind, &labels.join(", "), help]))
 }

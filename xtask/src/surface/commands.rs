@@ -35,10 +35,9 @@ fn visit(program: &Path, words: &[&str], inherited: &Entries, entries: &mut Entr
     let own = options.difference(inherited);
     entries.extend(own.map(|option| format!("command {name} {option}")));
     // Record that the command accepts all global options, so that losing one is detected.
-    if inherited
-        .iter()
-        .all(|it| options.contains(it) || it.starts_with("-V") || it.starts_with("--version"))
-    {
+    if inherited.iter().all(|option| {
+        options.contains(option) || option.starts_with("-V") || option.starts_with("--version")
+    }) {
         entries.insert(format!("command {name} with the global options"));
     }
     let global: Entries = options
@@ -61,7 +60,10 @@ pub fn subcommands(help: &str) -> Vec<&str> {
     let lines = lines.take_while(|line| !is_option(line));
     let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     let is_name = |name: &&str| {
-        !matches!(*name, "" | "help") && name.chars().all(|it| it.is_ascii_lowercase() || it == '-')
+        !matches!(*name, "" | "help")
+            && name
+                .chars()
+                .all(|letter| letter.is_ascii_lowercase() || letter == '-')
     };
     names.filter(is_name).collect()
 }
@@ -98,7 +100,10 @@ fn parse(help: &str) -> (Vec<&str>, Entries) {
                 } else {
                     "switch"
                 };
-                for flag in spec.split([' ', ',', '[']).filter(|it| it.starts_with('-')) {
+                for flag in spec
+                    .split([' ', ',', '['])
+                    .filter(|word| word.starts_with('-'))
+                {
                     subject = flag.trim_end_matches('.').to_owned();
                     options.insert(format!("{subject} {kind}"));
                 }
@@ -127,7 +132,7 @@ fn details(text: &str) -> impl Iterator<Item = String> {
             .and_then(|(_, rest)| rest.split([']', '=']).next());
         list.into_iter()
             .flat_map(|it| it.split(", "))
-            .map(move |it| format!("{kind} {it}"))
+            .map(move |value| format!("{kind} {value}"))
     });
     let listed = text
         .strip_prefix("- ")
@@ -135,7 +140,7 @@ fn details(text: &str) -> impl Iterator<Item = String> {
     bracketed.chain(
         listed
             .filter(|it| !it.contains(' '))
-            .map(|it| format!("accepts {it}")),
+            .map(|value| format!("accepts {value}")),
     )
 }
 

@@ -42,7 +42,7 @@ pub fn entries(tree: &Path) -> Result<Entries> {
     entries.extend(
         reasons
             .flat_map(|it| it.split(", "))
-            .map(|it| format!("condition reason {it}")),
+            .map(|reason| format!("condition reason {reason}")),
     );
     for (file, name, kind) in [
         ("condition.rs", "Type", "type "),
@@ -51,7 +51,7 @@ pub fn entries(tree: &Path) -> Result<Entries> {
     ] {
         // Releases up to 0.1.1 lack these enums, but `docs/public-surface.txt` lists their names.
         let code = read(&format!("operator/src/{file}")).unwrap_or_default();
-        entries.extend(variant_names(&code, name).map(|it| format!("condition {kind}{it}")));
+        entries.extend(variant_names(&code, name).map(|name| format!("condition {kind}{name}")));
     }
     for line in read("cli/src/failure.rs")?
         .lines()
@@ -60,7 +60,7 @@ pub fn entries(tree: &Path) -> Result<Entries> {
         let code = line
             .rsplit("=> ")
             .next()
-            .and_then(|it| it.trim_end_matches(',').parse::<u8>().ok());
+            .and_then(|number| number.trim_end_matches(',').parse::<u8>().ok());
         entries.extend(code.map(|code| format!("exit code {code}")));
     }
     for path in files(tree, &["cli/src", "operator/src"], ".rs")? {
@@ -133,7 +133,7 @@ fn schema(path: &str, node: &Value, entries: &mut Entries) {
     entries.extend(
         allowed
             .filter(|it| !it.is_null())
-            .map(|it| format!("{path} accepts {it}")),
+            .map(|value| format!("{path} accepts {value}")),
     );
     for (name, field) in node["properties"].as_object().into_iter().flatten() {
         schema(&format!("{path}.{name}"), field, entries);
@@ -177,7 +177,7 @@ fn proto(text: &str) -> Entries {
         let scope = scopes
             .iter()
             .flatten()
-            .fold(package.clone(), |all, it| format!("{all}.{it}"));
+            .fold(package.clone(), |all, scope| format!("{all}.{scope}"));
         match words[..] {
             ["package", name] => name.clone_into(&mut package),
             ["rpc", ..] => drop(entries.insert(format!("grpc {scope} {}", words[1..].join(" ")))),
@@ -218,7 +218,7 @@ fn node_flags(table: &str) -> Entries {
         };
         let words: Vec<&str> = rest
             .split([',', ' ', '\n'])
-            .filter(|it| !it.is_empty())
+            .filter(|word| !word.is_empty())
             .collect();
         if let [kind, mark @ ("Served" | "Accepted"), ..] = words[..] {
             entries.insert(format!("node flag --{name} {}", kind.to_lowercase()));

@@ -101,7 +101,7 @@ fn fields(path: &str, value: &Value, entries: &mut Entries) {
         Value::Object(map) => {
             return map
                 .iter()
-                .for_each(|(name, it)| fields(&format!("{path}.{name}"), it, entries));
+                .for_each(|(name, child)| fields(&format!("{path}.{name}"), child, entries));
         }
         Value::Array(items) => {
             items

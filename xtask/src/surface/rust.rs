@@ -111,7 +111,7 @@ fn variant(value: &Value) -> (&str, &Value) {
     let first = value.as_object().and_then(|map| map.iter().next());
     first.map_or(
         (value.as_str().unwrap_or("()"), &Value::Null),
-        |(name, it)| (name, it),
+        |(name, inner)| (name, inner),
     )
 }
 
@@ -164,7 +164,7 @@ impl<'a> Walk<'a> {
         self.named.insert(key.clone());
         let is_generated = item["span"]["filename"]
             .as_str()
-            .is_some_and(|it| it.contains("/gen/"));
+            .is_some_and(|file| file.contains("/gen/"));
         match kind {
             "module" if !is_generated => self.visit_all(name, &inner["items"], path, is_named),
             "use" => {
@@ -262,7 +262,7 @@ impl<'a> Walk<'a> {
                 let is_ours = self.resolve(name, &block["trait"]["id"]).is_some();
                 let is_for_it = block["for"]["resolved_path"]["path"]
                     .as_str()
-                    .is_some_and(|it| path.ends_with(it.rsplit("::").next().unwrap_or(it)));
+                    .is_some_and(|name| path.ends_with(name.rsplit("::").next().unwrap_or(name)));
                 let queued = self.mentioned.len();
                 let rendered = self.render(name, &block["trait"]);
                 // Skip trait impls that mention a private type, because callers cannot use them.
@@ -280,8 +280,9 @@ impl<'a> Walk<'a> {
     }
 
     fn function(&mut self, name: &'a str, function: &Value) -> String {
-        let inputs =
-            Vec::from_iter(list(&function["sig"]["inputs"]).map(|it| self.render(name, &it[1])));
+        let inputs = Vec::from_iter(
+            list(&function["sig"]["inputs"]).map(|input| self.render(name, &input[1])),
+        );
         let prefix = if function["header"]["is_async"] == true {
             "async "
         } else {
@@ -334,7 +335,8 @@ impl<'a> Walk<'a> {
             }
             ("angle_bracketed", inner) => {
                 let mut all = vec![self.render_all(name, &inner["args"], ", ")];
-                let bound = list(&inner["constraints"]).map(|it| &it["binding"]["equality"]);
+                let bound = list(&inner["constraints"])
+                    .map(|constraint| &constraint["binding"]["equality"]);
                 all.extend(bound.map(|it| self.render(name, it)));
                 all.retain(|it| !it.is_empty());
                 if all.is_empty() {

@@ -31,7 +31,8 @@ pub fn are_unified() -> Result<Vec<Finding>> {
     }
     for package in packages()?.iter().filter(|package| package["name"] != HACK) {
         let mut dependencies = package["dependencies"].as_array().into_iter().flatten();
-        if !dependencies.any(|it| it["name"] == HACK && it["kind"] == "dev") {
+        if !dependencies.any(|dependency| dependency["name"] == HACK && dependency["kind"] == "dev")
+        {
             found.push(format!(
                 "{}: add {HACK} to its dev-dependencies",
                 package["name"]

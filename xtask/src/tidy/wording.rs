@@ -100,11 +100,13 @@ fn comments(code: &str) -> Vec<(usize, String)> {
 fn sentences(code: &str) -> Vec<(usize, String)> {
     let blank = |source: &str| {
         let escapes = ["\\n", "\\t", "\\\n"].iter();
-        escapes.fold(source.to_owned(), |text, it| text.replace(it, "  "))
+        escapes.fold(source.to_owned(), |text, escape| text.replace(escape, "  "))
     };
     let literals = literals::find(code).into_iter();
     let sentences = literals.filter(|it| it.source.trim().contains(' '));
-    sentences.map(|it| (it.offset, blank(it.source))).collect()
+    sentences
+        .map(|literal| (literal.offset, blank(literal.source)))
+        .collect()
 }
 
 /// Returns the offset, spelling and replacement of each banned term outside backticks.

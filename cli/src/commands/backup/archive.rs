@@ -86,7 +86,9 @@ impl AccessArgs {
                         .filter(|_| may_be_gone)
                         .ok_or(error)?;
                     let parent = path.parent().and_then(|it| it.canonicalize().ok());
-                    let inside = parent.zip(path.file_name()).map(|(it, name)| it.join(name));
+                    let inside = parent
+                        .zip(path.file_name())
+                        .map(|(parent, name)| parent.join(name));
                     std::io::Result::Ok(inside.unwrap_or(path))
                 });
                 let path = path.map_err(|error| Failure::usage(format!("cannot open the archive {url}: {error}. Give a directory, or a URL such as s3://BUCKET/PATH.")))?;
@@ -145,7 +147,7 @@ impl ArchiveArgs {
         let parent = |url: &String| {
             Path::new(url)
                 .parent()
-                .is_some_and(|it| it.ends_with("kept"))
+                .is_some_and(|parent| parent.ends_with("kept"))
         };
         self.archive.as_ref().is_some_and(|url| !parent(url))
     }
@@ -199,7 +201,9 @@ pub fn selector(when: Option<When>, timeline: Option<String>) -> Selector {
 )]
 pub fn now_ms() -> u64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    since.map_or(0, |it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX))
+    since.map_or(0, |elapsed| {
+        u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
+    })
 }
 
 /// Prints the restored revision and its source on standard error.
@@ -224,7 +228,7 @@ impl From<Error> for Failure {
 
 /// Creates a temporary directory that an interrupt deletes too.
 pub fn scratch() -> Result<Scratch, Error> {
-    Scratch::new().inspect(|it| interrupt::remove_on_exit(it.path()))
+    Scratch::new().inspect(|scratch| interrupt::remove_on_exit(scratch.path()))
 }
 
 pub fn check_interrupt() -> Result<(), Error> {

@@ -99,7 +99,7 @@ pub async fn list(args: &ListArgs, printer: &Printer) -> Result<(), Failure> {
             let revisions = format!("{}-{}", from.revision, to.revision);
             [shown(from.unix_ms), shown(to.unix_ms), revisions]
         });
-        let stored = bytes.map_or("-".into(), |it| size(it.cast_signed()));
+        let stored = bytes.map_or("-".into(), |bytes| size(bytes.cast_signed()));
         vec![name, from, to, revisions, stored]
     };
     let mut rows = Vec::new();
@@ -108,7 +108,10 @@ pub async fn list(args: &ListArgs, printer: &Printer) -> Result<(), Failure> {
             Format::Table => catalog.short_name(timeline.name),
             Format::Simple | Format::Json => timeline.name.to_string(),
         };
-        let mut spans = timeline.spans().into_iter().map(|it| (it.from, it.to));
+        let mut spans = timeline
+            .spans()
+            .into_iter()
+            .map(|span| (span.from, span.to));
         let mut first = row(name.clone(), spans.next(), Some(timeline.stored_bytes));
         first.extend([
             state(&catalog, timeline).to_owned(),
@@ -156,7 +159,7 @@ fn point(point: Point) -> Value {
 fn document(catalog: &Catalog) -> Value {
     let timelines = catalog.timelines.iter().map(|timeline| {
         let spans = timeline.spans().into_iter();
-        let spans = spans.map(|it| json!({"from": point(it.from), "to": point(it.to)}));
+        let spans = spans.map(|span| json!({"from": point(span.from), "to": point(span.to)}));
         json!({
             "name": timeline.name.to_string(),
             "encrypted": timeline.name.is_encrypted,
@@ -173,7 +176,8 @@ fn document(catalog: &Catalog) -> Value {
         })
     });
     let kept = catalog.kept.iter();
-    let kept = kept.map(|(name, it)| json!({"name": name, "at": point(it.0.at), "bytes": it.1}));
+    let kept = kept
+        .map(|(name, backup)| json!({"name": name, "at": point(backup.0.at), "bytes": backup.1}));
     json!({"timelines": Vec::from_iter(timelines), "kept": Vec::from_iter(kept)})
 }
 
@@ -193,7 +197,8 @@ fn warnings(catalog: &Catalog) -> Vec<String> {
         let name = catalog.short_name(timeline.name);
         let spans = timeline.spans();
         let misnamed = timeline.misnamed.iter();
-        warnings.extend(misnamed.map(|it| format!("{it:?} has an invalid name and is ignored")));
+        warnings
+            .extend(misnamed.map(|name| format!("{name:?} has an invalid name and is ignored")));
         let broken = timeline.broken.iter();
         warnings.extend(broken.map(|(base, part)| format!("the base of {} lacks {part}", base.at)));
         warnings.extend(catalog.last_dated(timeline, archive::now_ms()).map(|last| {
@@ -205,7 +210,7 @@ fn warnings(catalog: &Catalog) -> Vec<String> {
             ));
             continue;
         };
-        let before = previous.filter(|(it, _)| it.name.has_same_writer(&timeline.name));
+        let before = previous.filter(|(earlier, _)| earlier.name.has_same_writer(&timeline.name));
         let ends = before
             .map(|(_, end)| end)
             .into_iter()

@@ -217,7 +217,7 @@ fn print(printer: &Printer, state: &State) -> Result<(), Failure> {
         Health::Unreachable => "Unreachable",
         Health::Misconfigured => "Misconfigured",
     };
-    let text = |field: &str| Some(field.to_owned()).filter(|it| !it.is_empty());
+    let text = |field: &str| Some(field.to_owned()).filter(|text| !text.is_empty());
     let time = |unix_ms: u64| (unix_ms > 0 && state.base_unix_ms > 0).then(|| shown(unix_ms));
     let from = time(state.first_unix_ms);
     let to = time(state.last_unix_ms);
@@ -242,11 +242,11 @@ fn print(printer: &Printer, state: &State) -> Result<(), Failure> {
         ("Timeline", text(&state.timeline)),
         (
             "Restorable from",
-            from.map(|it| format!("{it} (revision {})", state.first_revision)),
+            from.map(|time| format!("{time} (revision {})", state.first_revision)),
         ),
         (
             "Restorable to",
-            to.map(|it| format!("{it} (revision {})", state.last_revision)),
+            to.map(|time| format!("{time} (revision {})", state.last_revision)),
         ),
         ("Newest base", time(state.base_unix_ms)),
         ("Lag", lag_seconds.map(|it| format!("{it:.1}s"))),

@@ -47,7 +47,7 @@ pub async fn follow(
         Standby::tidy(&to).map(|()| restored)
     })
     .await
-    .map_err(|it| it.and("The standby's data is kept, and the same command resumes it"))
+    .map_err(|failure| failure.and("The standby's data is kept, and the same command resumes it"))
 }
 
 fn until_promoted(

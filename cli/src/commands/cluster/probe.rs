@@ -43,7 +43,7 @@ fn parse_url(text: &str) -> Result<Uri, String> {
 
 /// Sends one request. Any result other than status 200 is returned as an error message.
 async fn ask(url: &Uri) -> Result<(), String> {
-    let address = url.authority().map_or("", |it| it.as_str());
+    let address = url.authority().map_or("", |authority| authority.as_str());
     let client = Client::builder(TokioExecutor::new()).build_http::<Empty<Bytes>>();
     let response = client.get(url.clone()).await.map_err(|error| {
         let causes = std::iter::successors(error.source(), |&cause| cause.source());

@@ -35,10 +35,15 @@ pub async fn run(args: &ReportArgs, common: &Common) -> Result<(), Failure> {
     // Listing the members can fail without a quorum, which is when a report is needed most.
     let listed = member::client_endpoints(&client).await;
     let mut members = Map::new();
-    for endpoint in [listed.map_or(Vec::new(), |it| it.0), client.endpoints().0].concat() {
+    for endpoint in [
+        listed.map_or(Vec::new(), |listed| listed.0),
+        client.endpoints().0,
+    ]
+    .concat()
+    {
         let found = of_member(&client.with_endpoints(std::slice::from_ref(&endpoint))?).await;
         let id = &found["status"]["member_id"];
-        let is_same = |it: &Value| it["status"]["member_id"] == *id;
+        let is_same = |member: &Value| member["status"]["member_id"] == *id;
         if id.is_null() || !members.values().any(is_same) {
             members.insert(endpoint.to_string(), found);
         }
@@ -91,7 +96,8 @@ pub fn write(path: &Path, mut report: Value) -> Result<(), Failure> {
     report["made_by"] = format!("quorate {}", env!("CARGO_PKG_VERSION")).into();
     report["made_at"] = now().into();
     let text = format!("{report:#}\n");
-    let written = std::fs::File::create_new(path).and_then(|mut it| it.write_all(text.as_bytes()));
+    let written =
+        std::fs::File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|why| {
         Failure::refused(format!(
             "cannot create {}: {why}. Specify another file.",

@@ -50,11 +50,11 @@ pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
     let answers = Vec::from_iter(endpoints.into_iter().zip(reports));
     print(&Printer::new(common, Format::Table), &answers)?;
     for (endpoint, answer) in &answers {
-        let warnings = answer.iter().flat_map(|it| {
+        let warnings = answer.iter().flat_map(|answer| {
             [
-                it.clock_warning(),
-                it.disk_warning(),
-                it.certificate_warning(),
+                answer.clock_warning(),
+                answer.disk_warning(),
+                answer.certificate_warning(),
             ]
         });
         for warning in warnings.flatten() {
@@ -96,15 +96,15 @@ struct Report {
 
 impl Report {
     fn clock_warning(&self) -> Option<&str> {
-        Some(&*self.release.as_ref()?.clock_warning).filter(|it| !it.is_empty())
+        Some(&*self.release.as_ref()?.clock_warning).filter(|warning| !warning.is_empty())
     }
 
     fn certificate_warning(&self) -> Option<&str> {
-        Some(&*self.release.as_ref()?.certificate_warning).filter(|it| !it.is_empty())
+        Some(&*self.release.as_ref()?.certificate_warning).filter(|warning| !warning.is_empty())
     }
 
     fn disk_warning(&self) -> Option<&str> {
-        Some(&*self.release.as_ref()?.disk_warning).filter(|it| !it.is_empty())
+        Some(&*self.release.as_ref()?.disk_warning).filter(|warning| !warning.is_empty())
     }
 }
 

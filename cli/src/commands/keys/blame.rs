@@ -60,7 +60,7 @@ pub async fn run(args: BlameArgs, common: &Common) -> Result<(), Failure> {
             .iter_all_changes()
             .filter(|it| it.tag() != ChangeTag::Delete);
         authors = lines
-            .map(|it| it.old_index().map_or(change, |at| authors[at]))
+            .map(|line| line.old_index().map_or(change, |at| authors[at]))
             .collect();
         text = next;
     }

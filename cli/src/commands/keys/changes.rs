@@ -188,11 +188,11 @@ impl Change {
     }
 
     pub fn bytes(&self) -> usize {
-        2 * self.key.len() + self.after.as_ref().map_or(0, |it| it.value.len())
+        2 * self.key.len() + self.after.as_ref().map_or(0, |kv| kv.value.len())
     }
 
     fn compare(&self) -> Compare {
-        let seen = self.before.as_ref().map_or(0, |it| it.mod_revision);
+        let seen = self.before.as_ref().map_or(0, |kv| kv.mod_revision);
         Compare {
             key: self.key.clone(),
             target: CompareTarget::Mod.into(),

@@ -49,7 +49,7 @@ pub async fn run(args: EditArgs, common: &Common) -> Result<(), Failure> {
     let name = key.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
     let name = name
         .iter()
-        .filter(|it| it.is_ascii_alphanumeric() || **it == b'.')
+        .filter(|byte| byte.is_ascii_alphanumeric() || **byte == b'.')
         .take(40);
     let suffix = format!("-{}", String::from_iter(name.copied().map(char::from)));
     let no_file = |why: std::io::Error| {
@@ -73,7 +73,7 @@ pub async fn run(args: EditArgs, common: &Common) -> Result<(), Failure> {
         let change = Change::put(key.into(), before, new.into());
         save(&client, &printer, change)
             .await
-            .map_err(|it| it.and(&kept))?;
+            .map_err(|failure| failure.and(&kept))?;
     }
     std::fs::remove_file(path).map_err(no_file)
 }

@@ -161,7 +161,11 @@ pub async fn suggest_prefix(client: &Client, key: &[u8], command: &str) {
         serializable: true,
         ..KeyRange::prefix(&prefix).request()
     };
-    let found = client.api.range(request).await.map_or(0, |it| it.count);
+    let found = client
+        .api
+        .range(request)
+        .await
+        .map_or(0, |response| response.count);
     if found > 0 {
         let word = escaped(&prefix);
         let word = shlex::try_quote(&word).unwrap_or_default();

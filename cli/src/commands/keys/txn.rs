@@ -50,7 +50,7 @@ pub async fn run(args: &TxnArgs, common: &Common) -> Result<(), Failure> {
     let source = args
         .file
         .as_ref()
-        .map_or("standard input".into(), |it| it.to_string_lossy());
+        .map_or("standard input".into(), |path| path.to_string_lossy());
     let request = txn_script::parse(&script).map_err(|why| {
         Failure::usage(format!(
             "invalid transaction in {source}: {why}. Nothing was sent.\n\

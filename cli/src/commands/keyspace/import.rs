@@ -72,7 +72,7 @@ pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
     if listed
         .keyspaces
         .iter()
-        .any(|it| it.move_id != IMPORT_ID || it.stage() != Stage::Filling)
+        .any(|keyspace| keyspace.move_id != IMPORT_ID || keyspace.stage() != Stage::Filling)
     {
         return Err(Failure::refused(format!(
             "keyspace {name} already exists. Remove it first, or choose another name."
@@ -93,7 +93,10 @@ pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
         ..pb::Settings::default()
     };
     args.limits.apply(&mut settings);
-    let generation = listed.keyspaces.first().map_or(0, |it| it.generation);
+    let generation = listed
+        .keyspaces
+        .first()
+        .map_or(0, |keyspace| keyspace.generation);
     let mut target = Target {
         client,
         name,
@@ -154,8 +157,8 @@ async fn unpack(file: &Path, needs_checksum: bool) -> Result<Scratch, Failure> {
     let job = move || {
         let scratch = archive::scratch()?;
         let _spinner = progress::spinner("Reading the snapshot");
-        let unpacked =
-            Snapshot::open(&path, needs_checksum).and_then(|it| it.unpack(scratch.destination()));
+        let unpacked = Snapshot::open(&path, needs_checksum)
+            .and_then(|snapshot| snapshot.unpack(scratch.destination()));
         Ok(unpacked.map(|()| scratch))
     };
     archive::blocking(job)
@@ -200,7 +203,9 @@ impl Target<'_> {
     /// Returns whether the last step has taken effect, although its response may have been lost.
     async fn serves(&self, identity: u64) -> bool {
         let found = find(&self.client, self.name).await;
-        found.is_ok_and(|it| it.identity == identity && it.stage() == Stage::Active)
+        found.is_ok_and(|keyspace| {
+            keyspace.identity == identity && keyspace.stage() == Stage::Active
+        })
     }
 
     /// Removes the unfinished copy, and returns a sentence about what is left.
@@ -208,7 +213,7 @@ impl Target<'_> {
         let name = self.name;
         let copied = find(&self.client, name)
             .await
-            .map_or(0, |it| it.stored_bytes);
+            .map_or(0, |keyspace| keyspace.stored_bytes);
         match (self.step(Step::Discard(Empty {})).await, copied) {
             (Ok(()), 0) => "Nothing was imported".to_owned(),
             (Ok(()), bytes) => format!(
@@ -306,7 +311,7 @@ impl Target<'_> {
                     create_revision: kv.create_revision,
                     mod_revision: kv.mod_revision,
                     version: kv.version,
-                    lease: lease.map_or(0, |it| it.id),
+                    lease: lease.map_or(0, |lease| lease.id),
                 });
             }
         }

@@ -306,7 +306,7 @@ async fn resume(client: &Client, name: &str, is_forced: bool) -> Result<(), Fail
         restore::record(client, &keyspace, None, 0).await?;
     } else {
         require_whole(&keyspace)
-            .map_err(|it| it.and("To serve its keys as they are, add --force"))?;
+            .map_err(|failure| failure.and("To serve its keys as they are, add --force"))?;
     }
     set_suspended(client, name, false).await.map(drop)
 }

@@ -125,7 +125,7 @@ pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
     let order = Order {
         id: begun.map_or_else(
             || move_id(from.cluster_id, &stored, to.cluster_id),
-            |it| it.arrived_by,
+            |keyspace| keyspace.arrived_by,
         ),
         name,
         is_wanted: !args.cancel,
@@ -140,10 +140,9 @@ pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
         Outcome::Moved => advise(&stored, &common, &args.to),
         Outcome::Failed(why) => return Err(Failure::refused(format!("{why}."))),
         Outcome::Canceled
-            if to
-                .keyspaces
-                .iter()
-                .any(|it| it.stage() == Stage::Filling && it.move_id != order.id) =>
+            if to.keyspaces.iter().any(|keyspace| {
+                keyspace.stage() == Stage::Filling && keyspace.move_id != order.id
+            }) =>
         {
             return Err(Failure::refused(format!(
                 "the unfinished copy in {} belongs to another move. To delete it, run `quorate \
@@ -175,7 +174,10 @@ pub async fn activate(client: &Client, name: &str, known: i64) -> Result<(), Fai
         // This step cannot raise the revision above `known`.
         Err(_) if keyspace.stage() == Stage::Filling && known == 0 => Step::Activate(Empty {}),
         level => {
-            let copied = keyspace.progress.as_ref().map_or(0, |it| it.revision);
+            let copied = keyspace
+                .progress
+                .as_ref()
+                .map_or(0, |progress| progress.revision);
             level.map(|()| serve_after_loss(&cluster, known.max(copied)))?
         }
     };

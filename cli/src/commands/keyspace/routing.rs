@@ -138,7 +138,7 @@ async fn previous_routes(
             }
         }
         let routed = stored.routes.filter(|it| routes::is_routed(&it.partitions));
-        before = routed.map_or(before, |it| it.partitions);
+        before = routed.map_or(before, |routes| routes.partitions);
     }
     match before
         .iter()

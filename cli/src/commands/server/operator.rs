@@ -75,7 +75,7 @@ fn document(checked: &Checked) -> Value {
         checked
             .clusters
             .iter()
-            .map(|it| json!({"name": it.name, "replicas": it.replicas, "warnings": it.warnings})),
+            .map(|cluster| json!({"name": cluster.name, "replicas": cluster.replicas, "warnings": cluster.warnings})),
     );
     // If the manifest has one cluster, repeat its fields at the JSON's top level for scripts.
     let mut document = match &clusters[..] {

@@ -273,7 +273,7 @@ impl Job<'_> {
         };
         let mut retry = Duration::from_secs(1);
         for polls in 0_u32.. {
-            let mut observer = |done, total| update(&mut |it| it.bytes = (done, total));
+            let mut observer = |done, total| update(&mut |progress| progress.bytes = (done, total));
             let result = self.attempt(Standby::is_base_check_due(polls), &mut observer);
             let (stage, restored, message) = self.outcome(result);
             let updated = update(&mut |progress| {

@@ -151,8 +151,10 @@ pub fn restore(
     to: &Destination,
     observer: Observer<'_>,
 ) -> Result<Restored, Error> {
-    restore_by(archive, to, observer, &|it| plan::plan(archive, it, wanted))
-        .map(|(copy, _)| copy.into_restored())
+    restore_by(archive, to, observer, &|catalog| {
+        plan::plan(archive, catalog, wanted)
+    })
+    .map(|(copy, _)| copy.into_restored())
 }
 
 /// Copies the snapshot file at the archive's URL to `path`.
@@ -214,11 +216,11 @@ pub(crate) fn restore_by(
         if let Some((_, error)) = failed.take_if(|(last, _)| *last == plan) {
             return Err(error);
         }
-        let end_index = plan.as_ref().map_or(0, |it| it.end().position.index);
+        let end_index = plan.as_ref().map_or(0, |plan| plan.end().position.index);
         if let Some(error) = damage.take_if(|_| end_index < goal_index) {
             return Err(error);
         }
-        let error = match planned.map(|it| Copy::create(archive, &catalog, &it, to, observer)) {
+        let error = match planned.map(|plan| Copy::create(archive, &catalog, &plan, to, observer)) {
             Ok(Ok(mut copy)) => {
                 copy.restored.highest_revision = highest_revision;
                 if let Some(error) = damage {
@@ -258,7 +260,7 @@ fn leave_out(catalog: &mut Catalog, culprits: &[Culprit]) {
         for culprit in culprits {
             match culprit {
                 Culprit::Base(id) => {
-                    let bases = timeline.bases.extract_if(.., |it| it.id == *id);
+                    let bases = timeline.bases.extract_if(.., |base| base.id == *id);
                     timeline.broken.extend(bases.map(|it| (it, String::new())));
                 }
                 Culprit::Log(log) => timeline.logs.retain(|it| *it != **log),
@@ -295,7 +297,7 @@ impl Copy {
             meter.add(0)?;
             let timeline = plan.timeline.and_then(|it| catalog.get(it));
             if let Some(timeline) = timeline.filter(|_| !plan.is_branch) {
-                let end = plan.logs.last().map_or(plan.base.at, |it| it.to);
+                let end = plan.logs.last().map_or(plan.base.at, |log| log.to);
                 let end_index = match plan.target {
                     Target::End => u64::MAX,
                     _ => end.position.index,

@@ -95,7 +95,7 @@ pub(crate) fn slice(
     if let Target::Revision(revision) = target
         && is_final
         && reached.revision < revision
-        && let Some(next) = records[end..].iter().find(|it| is_change(it))
+        && let Some(next) = records[end..].iter().find(|record| is_change(record))
     {
         let after = Point {
             revision: next.revision(),
@@ -136,13 +136,13 @@ fn starts_dated_access_change(records: &[Record<'_>]) -> bool {
 /// Returns the number of records in the last state in which `revision` was current. That state
 /// ends before the command that makes the next revision, which can start with other records.
 fn until_revision(records: &[Record<'_>], revision: u64) -> usize {
-    let is_later = |it: &Record<'_>| is_change(it) && it.revision() > revision;
+    let is_later = |record: &Record<'_>| is_change(record) && record.revision() > revision;
     let Some(next) = records.iter().position(is_later) else {
         return records.len();
     };
     let dated = records[..next]
         .iter()
-        .rposition(|it| dated_at_ms(it).is_some());
+        .rposition(|record| dated_at_ms(record).is_some());
     let mut undated = dated.map_or(0, |at| at + 1)..next;
     if starts_dated_access_change(&records[next..]) {
         return undated

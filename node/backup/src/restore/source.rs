@@ -76,7 +76,7 @@ impl Source {
         let mut source = Self::new(timeline, url.to_owned());
         source.base_index = base_index.parse().ok()?;
         source.choose(
-            Some(choice.to_owned()).filter(|it| !it.is_empty()),
+            Some(choice.to_owned()).filter(|choice| !choice.is_empty()),
             Some(timeline),
         );
         if let Some((highest_revision, known)) = lines.next().and_then(|it| it.split_once(' ')) {

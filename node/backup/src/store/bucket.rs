@@ -106,7 +106,7 @@ impl Bucket for Store {
         if path.is_root() {
             return Err(BucketError::NotFound("a bucket is not an object".into()));
         }
-        self.run(async move |it| Ok(within(TIMEOUT, it.store.head(&path)).await?.size))
+        self.run(async move |bucket| Ok(within(TIMEOUT, bucket.store.head(&path)).await?.size))
     }
 
     fn list(

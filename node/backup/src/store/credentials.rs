@@ -102,7 +102,7 @@ impl Entries {
         if name == WHOLE_FILE {
             return self.add_file(value);
         } else if CONNECTION_STRING.iter().any(|it| is_spelled(name, it)) {
-            let mut pairs = value.split(';').filter_map(|it| it.split_once('='));
+            let mut pairs = value.split(';').filter_map(|field| field.split_once('='));
             pairs.try_for_each(|(name, value)| self.add(name, value))?;
             // An Azure SAS connection string has the account name only in its endpoint URL.
             let endpoint = self.values.get(AZURE_ENDPOINT).cloned().unwrap_or_default();
@@ -139,7 +139,7 @@ impl Entries {
         if file.trim_start().starts_with('{') {
             let json = serde_json::from_str(file).map_err(|_| "is not valid JSON".to_owned())?;
             return match &json {
-                Value::Object(fields) if fields.get("type").is_some_and(|it| it == "external_account") => {
+                Value::Object(fields) if fields.get("type").is_some_and(|kind| kind == "external_account") => {
                     Err("is for Google's workload identity federation, which is not supported. Use \
                          the key of a service account"
                         .to_owned())
@@ -150,11 +150,11 @@ impl Entries {
         }
         let lines = file.lines().map(str::trim);
         let lines =
-            Vec::from_iter(lines.filter(|it| !it.is_empty() && !it.starts_with(['#', ';'])));
+            Vec::from_iter(lines.filter(|line| !line.is_empty() && !line.starts_with(['#', ';'])));
         if let [header, row, ..] = lines[..]
             && header
                 .split(',')
-                .any(|it| canonical(unquoted(it)) == Some(AWS_KEY_ID))
+                .any(|column| canonical(unquoted(column)) == Some(AWS_KEY_ID))
         {
             let mut pairs = header.split(',').zip(row.split(','));
             return pairs.try_for_each(|(name, value)| self.add(unquoted(name), unquoted(value)));
@@ -186,7 +186,7 @@ impl Entries {
             .unwrap_or(line);
         // The Windows shell quotes the whole assignment.
         let line = Some(unquoted(line))
-            .filter(|it| line.starts_with('"') && it.contains('='))
+            .filter(|inner| line.starts_with('"') && inner.contains('='))
             .unwrap_or(line);
         let Some((name, value)) = line.split_once(['=', ':']) else {
             return Ok(());
@@ -221,7 +221,7 @@ fn unquoted(value: &str) -> &str {
         _ => value
             .split(" #")
             .next()
-            .map(|it| it.trim_end().trim_end_matches(';')),
+            .map(|value| value.trim_end().trim_end_matches(';')),
     }
     .unwrap_or_default()
 }

@@ -42,7 +42,7 @@ pub(super) struct Http {
 impl Http {
     pub fn new(ca: Option<&[u8]>, allows_metadata: bool) -> Result<Self, String> {
         let mut trusted = rustls_native_certs::load_native_certs().certs;
-        trusted.retain(|it| RootCertStore::empty().add(it.clone()).is_ok());
+        trusted.retain(|certificate| RootCertStore::empty().add(certificate.clone()).is_ok());
         if let Some(pem) = ca {
             trusted.extend(files::certificates(CA, pem).map_err(|error| error.to_string())?);
         }

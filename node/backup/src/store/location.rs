@@ -96,7 +96,12 @@ impl Location {
     /// Checks a URL and its access settings. It reads no files.
     pub fn new(url: &str, access: Access) -> Result<Self, String> {
         // Do not quote the URL in this error, because it may contain a password or a token.
-        if url.contains('?') || url.split('/').nth(2).is_some_and(|it| it.contains('@')) {
+        if url.contains('?')
+            || url
+                .split('/')
+                .nth(2)
+                .is_some_and(|authority| authority.contains('@'))
+        {
             return Err(format!(
                 "the URL must not have a user, a password or a query. {SCHEMES}"
             ));
@@ -111,7 +116,10 @@ impl Location {
             _ => return Err(invalid(&format!("is not supported. {SCHEMES}"))),
         };
         let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let mut parts = Vec::from_iter(path.split('/').filter(|it| !it.is_empty() && *it != "."));
+        let mut parts = Vec::from_iter(
+            path.split('/')
+                .filter(|part| !part.is_empty() && *part != "."),
+        );
         let is_name = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
         if url.len() > URL_BYTES_MAX || url.contains(char::is_control) || parts.contains(&"..") {
             let why = format!("must have at most {URL_BYTES_MAX} bytes, and no \"..\" in its path");
@@ -167,7 +175,7 @@ pub(super) fn check_access(provider: Provider, access: &Access) -> Result<(), St
     let is_region = |region: &String| {
         region
             .chars()
-            .all(|it| it.is_ascii_alphanumeric() || "-_".contains(it))
+            .all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter))
     };
     let why = match provider {
         Provider::Directory if is_remote => {

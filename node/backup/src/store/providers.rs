@@ -24,15 +24,15 @@ pub(super) fn build(
         Provider::S3 => s3(location, secrets)?
             .with_http_connector(http)
             .build()
-            .map(|it| Arc::new(it) as _),
+            .map(|store| Arc::new(store) as _),
         Provider::Google => google(location, secrets)
             .with_http_connector(http)
             .build()
-            .map(|it| Arc::new(it) as _),
+            .map(|store| Arc::new(store) as _),
         Provider::Azure => azure(location, secrets)?
             .with_http_connector(http)
             .build()
-            .map(|it| Arc::new(it) as _),
+            .map(|store| Arc::new(store) as _),
         Provider::Directory => return directory(location),
     };
     let store = store.map_err(|error| format!("the credentials are invalid: {error}"))?;
@@ -99,22 +99,22 @@ fn s3(location: &Location, secrets: &Secrets) -> Result<AmazonS3Builder, String>
             .map(|(name, it)| ((*name).into(), it.clone()))
             .collect(),
         None => std::env::vars_os()
-            .filter_map(|(name, it)| name.into_string().ok().zip(it.into_string().ok()))
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
             .collect(),
     };
     values.retain(|name, _| name.starts_with("AWS_"));
     // Ignore s3cmd's default endpoint, which has no region. The library derives a better one.
     let endpoint = values
         .remove(names::AWS_ENDPOINT)
-        .filter(|it| it != "s3.amazonaws.com");
+        .filter(|endpoint| endpoint != "s3.amazonaws.com");
     let Access {
         mut endpoint,
         region,
         ..
     } = address(location, endpoint, values.remove(names::AWS_REGION))?;
     let is_virtual = values.get(names::AWS_VIRTUAL_HOSTED);
-    let is_virtual =
-        is_virtual.is_some_and(|it| ["true", "1", "yes", "y", "on"].contains(&&*it.to_lowercase()));
+    let is_virtual = is_virtual
+        .is_some_and(|value| ["true", "1", "yes", "y", "on"].contains(&&*value.to_lowercase()));
     let host_start = format!("://{}.", location.bucket);
     if let Some(endpoint) = endpoint
         .as_mut()
@@ -127,7 +127,7 @@ fn s3(location: &Location, secrets: &Secrets) -> Result<AmazonS3Builder, String>
     values.extend(endpoint.map(|it| (names::AWS_ENDPOINT.to_owned(), it)));
     values.extend(region.map(|it| (names::AWS_REGION.to_owned(), it)));
     if values.contains_key(names::AWS_KMS_KEY) {
-        values.retain(|name, it| name != names::AWS_SSE || it != "AES256");
+        values.retain(|name, value| name != names::AWS_SSE || value != "AES256");
         values
             .entry(names::AWS_SSE.to_owned())
             .or_insert("aws:kms".to_owned());
@@ -136,7 +136,7 @@ fn s3(location: &Location, secrets: &Secrets) -> Result<AmazonS3Builder, String>
     values
         .entry(names::AWS_CHECKSUM.to_owned())
         .or_insert("sha256".to_owned());
-    values.retain(|name, it| name != names::AWS_CHECKSUM || !it.eq_ignore_ascii_case("none"));
+    values.retain(|name, value| name != names::AWS_CHECKSUM || !value.eq_ignore_ascii_case("none"));
     let mut builder = AmazonS3Builder::new();
     for (name, value) in values {
         if let Ok(key) = name.to_ascii_lowercase().parse::<AmazonS3ConfigKey>() {

@@ -38,7 +38,11 @@ pub(super) fn upload_base(
         shared.signal(|signals| signals.is_hurried = true);
         sleep(LOG_PAUSE * (1 << waits));
         shared.check_running()?;
-        if shared.record().timeline.is_some_and(|it| it != timeline) {
+        if shared
+            .record()
+            .timeline
+            .is_some_and(|recorded| recorded != timeline)
+        {
             return Err(Error::Interrupted);
         }
         let logs = Timeline::list_logs(archive, timeline, base.at.position)?;
@@ -151,7 +155,8 @@ fn take(shared: &Shared, archive: &Archive) -> Result<(SnapshotFile, Base), Erro
     shared.await_durable(&reader.log())?;
     let file = backup.take()?;
     let now_ms = shared.unix_ms();
-    let changed_ms = Some(reader.last_change_ms()).filter(|it| *it <= now_ms + CLOCK_TOLERANCE_MS);
+    let changed_ms = Some(reader.last_change_ms())
+        .filter(|changed_ms| *changed_ms <= now_ms + CLOCK_TOLERANCE_MS);
     let base = Base {
         at: Point {
             position: file.snapshot().mark().into(),

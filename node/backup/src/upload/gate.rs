@@ -165,7 +165,7 @@ pub(super) fn adopts(
     let mut agreeing = members.iter().filter(|it| it.declared.settings == *own);
     let has_majority = 2 * agreeing.clone().filter(|it| it.is_voter).count() > voters.count;
     let is_wanted = has_majority && !needs_consent(record, own);
-    let is_accepted = agreeing.any(|it| it.declared.accepted_in == Some(voters.term));
+    let is_accepted = agreeing.any(|voter| voter.declared.accepted_in == Some(voters.term));
     record.settings.as_ref() != Some(own) && (is_wanted || is_accepted)
 }
 
@@ -203,7 +203,7 @@ fn difference(record: &Record, agreed: &Settings, own: &Settings) -> Option<Stri
             own.key, agreed.key
         )
     } else if own.retention_ms != agreed.retention_ms {
-        let [own_s, agreed_s] = [own, agreed].map(|it| it.retention_ms / 1000);
+        let [own_s, agreed_s] = [own, agreed].map(|settings| settings.retention_ms / 1000);
         format!("a retention of {own_s} s instead of {agreed_s} s")
     } else {
         return None;

@@ -52,10 +52,11 @@ impl Uploader {
         if let (Some(_), Some(revision)) = (record.timeline, record.restored) {
             return self.start(survey, &record, origin(Kind::Restored, revision), None);
         }
-        let Some((listed, frontier)) = listed.and_then(|it| Some((it, Frontier::of(it, None)?)))
+        let Some((listed, frontier)) =
+            listed.and_then(|timeline| Some((timeline, Frontier::of(timeline, None)?)))
         else {
             let gap = before.filter(|it| Some(it.timeline) == record.timeline);
-            let gap = gap.map(|it| format!("timeline {} was deleted", it.timeline));
+            let gap = gap.map(|frontier| format!("timeline {} was deleted", frontier.timeline));
             return match (record.timeline, record.origin) {
                 (Some(name), _) if fits => self.begin(survey, name, record.origin, gap),
                 (_, Some(origin)) if is_own => self.start(survey, &record, origin, gap),
@@ -81,7 +82,7 @@ impl Uploader {
             self.shared.state.lock().listed = Some(frontier);
             return self.introduce(survey, name, record.origin);
         }
-        let last = self.frontier.map_or(end, |it| it.end);
+        let last = self.frontier.map_or(end, |frontier| frontier.end);
         if self.is_misdated(last) {
             mark!("backup: the archive is dated ahead");
             return self.start(survey, &record, origin(Kind::Retimed, last.revision), None);
@@ -119,7 +120,10 @@ impl Uploader {
         timeline: &Timeline,
         is_own: bool,
     ) -> Result<Option<u64>, Error> {
-        let steps = timeline.logs.iter().filter(|it| it.from != it.to.position);
+        let steps = timeline
+            .logs
+            .iter()
+            .filter(|log| log.from != log.to.position);
         let starts = BTreeSet::from_iter(steps.map(|it| it.from));
         let ends = timeline.logs.iter().map(|it| it.to.position);
         let tips = BTreeSet::from_iter(ends.filter(|it| !starts.contains(it)));
@@ -133,9 +137,12 @@ impl Uploader {
                     let first = timeline.logs[0].to;
                     let route = catalog::route(first.position, &timeline.logs);
                     let common = route.partition_point(|step| {
-                        relation(log, step.to.position).is_ok_and(|it| it != Relation::Differs)
+                        relation(log, step.to.position)
+                            .is_ok_and(|relation| relation != Relation::Differs)
                     });
-                    return Ok(Some(route[..common].last().map_or(0, |it| it.to.revision)));
+                    return Ok(Some(
+                        route[..common].last().map_or(0, |step| step.to.revision),
+                    ));
                 }
             }
             self.proven.insert(tip);
@@ -218,7 +225,9 @@ impl Uploader {
         let is_stated = catalog
             .lineage_of(timeline)
             .is_some_and(|it| it.origin.is_some());
-        let stated = origin.filter(|_| !is_stated).map(|it| it.name(&folder));
+        let stated = origin
+            .filter(|_| !is_stated)
+            .map(|origin| origin.name(&folder));
         let claims = catalog.due_claims(timeline, origin, self.durable_point(survey.log));
         let claims = claims.iter().map(|it| it.name(&folder));
         let names = Vec::from_iter(stated.into_iter().chain(claims));

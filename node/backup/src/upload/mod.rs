@@ -215,7 +215,7 @@ impl Archiver {
         let leaders = shared
             .last_report()
             .filter(|(from, _)| *from == status.leader);
-        leaders.map_or_else(|| Report::unknown(status.leader), |(_, it)| it)
+        leaders.map_or_else(|| Report::unknown(status.leader), |(_, report)| report)
     }
 
     /// Asks the leader to check the archive, unless it has just done so.
@@ -276,7 +276,7 @@ impl Archiver {
             show(kept.map_or_else(|error| Keeping::Failed(error.to_string()), Keeping::Done));
         });
         let progress = started.map_or_else(
-            |it| Keeping::Failed(it.to_string()),
+            |error| Keeping::Failed(error.to_string()),
             |_| Keeping::Running(0, 0),
         );
         keeping.insert((token, progress)).1.clone()
@@ -407,11 +407,12 @@ impl Shared {
     /// Returns a report based on this member's own uploads.
     fn own_report(&self) -> Report {
         let reader = self.handle.reader();
-        let digest = reader.map(|it| it.log().snapshotter().newest_mark().digest);
+        let digest = reader.map(|reader| reader.log().snapshotter().newest_mark().digest);
         let record = self.record();
         let behind_ms = record.behind_ms;
-        let recorded_lag_ms =
-            behind_ms.map_or(0, |it| self.handle.time().unix_ms.saturating_sub(it));
+        let recorded_lag_ms = behind_ms.map_or(0, |since_ms| {
+            self.handle.time().unix_ms.saturating_sub(since_ms)
+        });
         let times = (self.now_ms(), self.settings.interval_ms, recorded_lag_ms);
         let state = self.state.lock();
         let mut report = state.report(digest, times);
@@ -468,7 +469,8 @@ impl Shared {
     ) -> Result<Record, Error> {
         let changed = async {
             self.handle.read_barrier().await.ok()?;
-            let mut record = Some(self.record()).filter(|it| it.timeline == seen.timeline)?;
+            let mut record =
+                Some(self.record()).filter(|record| record.timeline == seen.timeline)?;
             change(&mut record);
             let stored = self.handle.set_backup_record(record.to_string()).await;
             stored.ok().map(|()| record)

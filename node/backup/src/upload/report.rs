@@ -262,7 +262,7 @@ impl State {
             is_failing: self.failure().is_some(),
             settings: Default::default(),
             checked_ms: self.checked_ms.map(|it| now_ms.saturating_sub(it)),
-            end: frontier.map(|it| (it.timeline, it.end)),
+            end: frontier.map(|frontier| (frontier.timeline, frontier.end)),
             bases,
             lag_ms,
             gap: gap.map(|(_, why)| why),

@@ -249,7 +249,10 @@ impl Uploader {
     }
 
     fn change_role(&mut self, leads: bool, now_ms: u64) {
-        let inherited_ms = self.shared.last_report().map_or(0, |(_, it)| it.lag_ms);
+        let inherited_ms = self
+            .shared
+            .last_report()
+            .map_or(0, |(_, report)| report.lag_ms);
         self.shared
             .state
             .lock()
@@ -272,13 +275,15 @@ impl Uploader {
             None => archive
                 .timelines()?
                 .into_iter()
-                .rfind(|it| writer.wrote(*it)),
+                .rfind(|name| writer.wrote(*name)),
         };
         let is_encrypted = archive.keys.writing().is_some();
         let Some(name) = name.filter(|it| it.is_encrypted == is_encrypted) else {
             return Ok(None);
         };
-        let known = known.filter(|it| it.timeline == name).map(|it| it.end);
+        let known = known
+            .filter(|it| it.timeline == name)
+            .map(|frontier| frontier.end);
         Ok(Frontier::of(
             &Timeline::list_end(archive, name, known)?,
             known,
@@ -293,7 +298,9 @@ impl Uploader {
         let (known, (durable, _)) = (self.shared.state.lock().frontier, log.durable());
         let frontier = self.list_own(&self.shared.open()?, *writer, known)?;
         // Without a timeline, release all durable entries: a new timeline starts after them.
-        let archived = frontier.map_or(durable.applied.index, |it| LogIndex(it.end.position.index));
+        let archived = frontier.map_or(durable.applied.index, |frontier| {
+            LogIndex(frontier.end.position.index)
+        });
         self.shared.hold.set_archived(archived);
         self.shared.state.lock().frontier = frontier;
         Ok(())
@@ -321,7 +328,7 @@ impl Uploader {
         self.shared.state.lock().caught_up_ms = now_ms;
         if self.shared.record().behind_ms.is_some() {
             self.shared
-                .change_record(&self.shared.record(), |it| it.behind_ms = None)?;
+                .change_record(&self.shared.record(), |record| record.behind_ms = None)?;
         }
         // A leader that was paused may have started its timeline after its successor did. Its base
         // would then precede the successor's logs, so the base waits for the next listing.

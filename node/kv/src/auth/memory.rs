@@ -38,13 +38,14 @@ impl Auth {
 
     /// Counts the merged permissions of a user, which exist from its first request on.
     pub(super) fn charge_merged<'a>(&self, permissions: impl Iterator<Item = &'a Permission>) {
-        let ranges = permissions.map(|it| {
+        let ranges = permissions.map(|permission| {
             // The keys are shared with the role, except for the end of a single key.
-            let end_bytes = match &it.interval {
+            let end_bytes = match &permission.interval {
                 Interval::Key(key) => allocated(key.len()),
                 Interval::From(_) | Interval::Between { .. } => 0,
             };
-            (u64::from(it.reads) + u64::from(it.writes)) * (MERGED_RANGE_BYTES + end_bytes)
+            (u64::from(permission.reads) + u64::from(permission.writes))
+                * (MERGED_RANGE_BYTES + end_bytes)
         });
         if let bytes @ 1.. = ranges.sum::<u64>() {
             self.merged_bytes

@@ -105,7 +105,7 @@ impl Auth {
     pub(super) fn check_token(&self, credentials: &Credentials) -> Result<(), AuthError> {
         let is_valid = credentials.revision.is_none_or(|revision| {
             let user = self.user(&credentials.user);
-            user.is_ok_and(|it| revision >= it.since.max(self.status.since))
+            user.is_ok_and(|user| revision >= user.since.max(self.status.since))
         });
         require(is_valid, AuthError::InvalidToken)
     }
@@ -278,7 +278,9 @@ impl Auth {
         let mut all = self.role(role)?.to_vec();
         let mut is_seen = false;
         if level >= FeatureLevel::BOUNDED_AUTH {
-            all.retain(|it| it.interval != *interval || !std::mem::replace(&mut is_seen, true));
+            all.retain(|permission| {
+                permission.interval != *interval || !std::mem::replace(&mut is_seen, true)
+            });
         }
         Ok(all)
     }

@@ -69,7 +69,9 @@ impl Sessions {
     }
 
     fn remove_expired(&mut self, monotonic_ms: u64) {
-        let expired = self.logins.extract_if(.., |_, it| it.1 <= monotonic_ms);
+        let expired = self
+            .logins
+            .extract_if(.., |_, login| login.1 <= monotonic_ms);
         self.memory_bytes -= expired.map(|(_, it)| memory_bytes(&it.0)).sum::<u64>();
         self.kept = self.logins.len();
         self.expired_ms = monotonic_ms;

@@ -150,8 +150,9 @@ impl<'a> Entry<'a> {
     /// Returns the disk bytes that compacting at `revision` keeps only for range deletion events.
     pub fn spared_bytes(self, revision: i64) -> u64 {
         let next = self.since(revision).next();
-        let is_spared =
-            next.is_some_and(|it| it.main == revision && it.location == Location::SHARED);
+        let is_spared = next.is_some_and(|version| {
+            version.main == revision && version.location == Location::SHARED
+        });
         let spared = self.at(revision - 1).filter(|_| is_spared);
         spared.map_or(0, |version| version.location.disk_bytes().into())
     }

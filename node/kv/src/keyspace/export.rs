@@ -93,7 +93,7 @@ impl Reader {
             Changes { since, revision },
             all,
             |entry, modified| {
-                let lengths = [&entry.key, &entry.value].map(|it| it.len() as i64);
+                let lengths = [&entry.key, &entry.value].map(|bytes| bytes.len() as i64);
                 for number in lengths
                     .into_iter()
                     .chain([entry.created.0, entry.version, entry.lease.0])
@@ -137,7 +137,8 @@ impl Reader {
                     (entry.created, entry.version) =
                         (Revision(version.create), version.label.version());
                 }
-                let modified = version.map_or(0, |it| keyspace.lineage.origins.shown(it.main));
+                let modified =
+                    version.map_or(0, |version| keyspace.lineage.origins.shown(version.main));
                 if visit(entry, Revision(modified)).is_break() {
                     return Ok(None);
                 }
@@ -166,7 +167,7 @@ impl Reader {
             }
             left -= 1;
             let now = entry.at(revision);
-            if now.map_or_else(|| entry.at(since).is_some(), |it| it.main > since) {
+            if now.map_or_else(|| entry.at(since).is_some(), |version| version.main > since) {
                 changed.push((key(), now.copied()));
             }
             ControlFlow::Continue(())
@@ -184,7 +185,7 @@ impl Reader {
             if lease.is_some_and(|it| it.owner != keyspace.id) {
                 return Err(KeyspaceError::ForeignLease(id).into());
             }
-            leases.insert(id, lease.map_or(1, |it| it.ttl));
+            leases.insert(id, lease.map_or(1, |lease| lease.ttl));
         }
         Ok(leases.into_iter().collect())
     }

@@ -40,7 +40,7 @@ pub struct Origins(Option<Arc<BTreeMap<Revision, Arc<Vec<Revision>>>>>);
 impl Origins {
     /// Returns the original mod revisions of a keyspace's copied keys, or an empty map for `None`.
     pub(crate) fn of(keyspace: Option<&Keyspace>) -> Self {
-        keyspace.map_or_else(Self::default, |it| it.lineage.origins.clone())
+        keyspace.map_or_else(Self::default, |keyspace| keyspace.lineage.origins.clone())
     }
 
     /// Returns the mod revision that clients see for a key that is stored at `revision`.

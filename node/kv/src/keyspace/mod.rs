@@ -130,7 +130,7 @@ impl Keyspaces {
             Owner::One(name) => self.get(std::str::from_utf8(name).ok()?),
             Owner::Several => self.moving().find(|it| range.overlaps(&it.keys())),
         }
-        .filter(|it| it.stage != Stage::Active && range.overlaps(&it.keys()))
+        .filter(|keyspace| keyspace.stage != Stage::Active && range.overlaps(&keyspace.keys()))
     }
 
     /// Returns the current state of `keyspace`, or `None` if it was removed.
@@ -195,8 +195,10 @@ impl Keyspaces {
             self.moving.remove(&before.id);
         }
         let moving = keyspace.iter().filter(|it| it.stage != Stage::Active);
-        self.moving.extend(moving.map(|it| (it.id, Arc::clone(it))));
-        let [old, new] = [&before, &keyspace].map(|it| it.as_ref().map(|it| &it.settings.clients));
+        self.moving
+            .extend(moving.map(|keyspace| (keyspace.id, Arc::clone(keyspace))));
+        let [old, new] =
+            [&before, &keyspace].map(|row| row.as_ref().map(|it| &it.settings.clients));
         if old == new {
             return;
         }

@@ -51,7 +51,10 @@ impl Store {
             return;
         }
         let first = self.first_revisions(compacted);
-        let settled = first[1..].iter().filter(|it| **it <= compacted).count() as u64;
+        let settled = first[1..]
+            .iter()
+            .filter(|revision| **revision <= compacted)
+            .count() as u64;
         let mut authors = self.shared.authors.write();
         authors.settled = settled;
         let freed = authors.remove(|number| first[usize::from(number)] == UNUSED);
@@ -81,7 +84,9 @@ impl Store {
                 }
                 let mut next = None;
                 let newest = entry.versions().rev();
-                for version in newest.take_while(|it| kept(it, next.replace(it.main), compacted)) {
+                for version in newest
+                    .take_while(|version| kept(version, next.replace(version.main), compacted))
+                {
                     let oldest = &mut first[usize::from(version.label.author())];
                     *oldest = version.main.min(*oldest);
                 }

@@ -126,7 +126,7 @@ impl Store {
         let state = self.shared.state.read();
         let current = Revision(state.revision);
         let compacted = Revision(state.compacted);
-        let compacted = keyspace.map_or(compacted, |it| it.compacted.max(compacted));
+        let compacted = keyspace.map_or(compacted, |keyspace| keyspace.compacted.max(compacted));
         if wanted <= compacted {
             return Err(Error::Compacted { compacted });
         }

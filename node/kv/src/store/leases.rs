@@ -38,7 +38,7 @@ impl Store {
                     ttl,
                     remaining_ms: None,
                     written: self.applied.index,
-                    owner: keyspace.map_or(0, |it| it.id),
+                    owner: keyspace.map_or(0, |keyspace| keyspace.id),
                 };
                 Ok(self.write_lease(id, lease, Some(lease.ttl_ms())))
             }

@@ -70,7 +70,7 @@ impl Store {
         for client in after
             .iter()
             .filter(|it| !is_filling(it))
-            .flat_map(|it| &it.settings.clients)
+            .flat_map(|keyspace| &keyspace.settings.clients)
         {
             self.save_tombstone(table, client, None);
         }

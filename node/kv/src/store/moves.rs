@@ -205,7 +205,7 @@ impl Store {
         let listed = BTreeSet::from_iter(page.leases.iter().map(|(id, _)| *id));
         self.check_page(keyspace, page, modified, &listed)?;
         for &(id, ttl) in &page.leases {
-            if !self.lease(id, None).is_ok_and(|it| it.ttl == ttl) {
+            if !self.lease(id, None).is_ok_and(|lease| lease.ttl == ttl) {
                 let lease = Lease {
                     ttl,
                     remaining_ms: Some(PAUSED_MS),
@@ -293,7 +293,7 @@ impl Store {
         }
         let is_taken = |id: &&LeaseId| {
             self.lease(**id, None)
-                .is_ok_and(|it| it.owner != keyspace.id)
+                .is_ok_and(|lease| lease.owner != keyspace.id)
         };
         listed
             .iter()

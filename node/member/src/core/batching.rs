@@ -60,7 +60,7 @@ impl Batching {
             self.gathering = (expected >= SEVERAL).then_some(Gathering { expected, until_us });
         }
         self.gathering
-            .take_if(|it| waiting >= it.expected || now_us >= it.until_us);
+            .take_if(|gathering| waiting >= gathering.expected || now_us >= gathering.until_us);
         self.gathering.is_none()
     }
 

@@ -12,8 +12,8 @@ impl Core {
         let in_history = self
             .healing
             .as_ref()
-            .map(|it| self.describe_history(&it.damage, &it.progress));
-        let in_wal = in_wal.map(|it| format!("{it}. The member is replacing that file"));
+            .map(|healing| self.describe_history(&healing.damage, &healing.progress));
+        let in_wal = in_wal.map(|damage| format!("{damage}. The member is replacing that file"));
         let parts = [self.describe_repair(), in_history, in_wal];
         let report = Vec::from_iter(parts.into_iter().flatten()).join(". Also, ");
         (!report.is_empty()).then(|| Damage {

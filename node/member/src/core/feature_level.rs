@@ -146,7 +146,7 @@ impl Core {
         let current = self.levels.current;
         let supported = self
             .member_ids()
-            .map(|id| self.capabilities(id).map_or(current, |it| it.max_level));
+            .map(|id| self.capabilities(id).map_or(current, |peer| peer.max_level));
         self.levels
             .observe(supported.min().unwrap_or(current), self.time.ms());
         self.answer_level_requests(timeout_ms, timeout);
@@ -192,7 +192,7 @@ impl Core {
         let highest = self
             .member_ids()
             .filter_map(|id| self.capabilities(id))
-            .map(|it| it.max_level)
+            .map(|peer| peer.max_level)
             .max();
         if highest? <= current {
             return Some(Ok(()));

@@ -118,7 +118,7 @@ impl Core {
                 .iter()
                 .any(|peer| peer.id.0 == id && peer.snapshotting)
         };
-        progress.is_some_and(|it| it.needs_snapshot && it.lacks_entries)
+        progress.is_some_and(|progress| progress.needs_snapshot && progress.lacks_entries)
             && !self.is_only_voter()
             && self.intact_voters().all(awaits_ours)
     }
@@ -128,7 +128,7 @@ impl Core {
         let alarms = self.store().reader().alarms();
         alarms
             .iter()
-            .any(|it| it.kind == AlarmKind::Corrupt && it.member == peer)
+            .any(|alarm| alarm.kind == AlarmKind::Corrupt && alarm.member == peer)
     }
 
     /// Returns the peers that can be asked for values.

@@ -81,7 +81,7 @@ impl Core {
     /// Requests or returns the permission to rewrite segments. A leader also reassigns it.
     pub fn take_turns(&mut self, wants_turn: bool) {
         let is_waiting =
-            |id: &u64| self.leads() && self.report_of(*id).is_some_and(|it| it.wants_turn);
+            |id: &u64| self.leads() && self.report_of(*id).is_some_and(|report| report.wants_turn);
         let waiting = Vec::from_iter(self.resources.reports.keys().copied().filter(is_waiting));
         let turn_ms = TURN_ELECTIONS * self.config.election_ms;
         self.resources.turn = next_turn(self.resources.turn, &waiting, turn_ms, self.time.ms());
@@ -105,7 +105,7 @@ impl Core {
         let has_old_leader = self
             .raft
             .leader()
-            .is_some_and(|it| it.0 != self.id() && !self.speaks(it.0, 6));
+            .is_some_and(|leader| leader.0 != self.id() && !self.speaks(leader.0, 6));
         let watch = &mut self.resources;
         // On a full disk, the revision log counts as stalled only once its buffer is full too.
         let has_work = synced < writable && !self.exchanging && (!is_short || cannot_apply);
@@ -227,12 +227,17 @@ impl Core {
 
     pub(super) fn has_stalled_disk(&self, id: u64) -> bool {
         self.report_of(id)
-            .is_some_and(|it| is_stalled(it.disk_wait_ms, self.config.election_ms))
+            .is_some_and(|report| is_stalled(report.disk_wait_ms, self.config.election_ms))
     }
 
     /// Returns whether every quorum of the other voters includes one with a stalled disk.
     pub(super) fn depends_on_stalled_disk_without(&self, id: u64) -> bool {
-        let others = self.raft.membership().voters.iter().filter(|it| it.0 != id);
+        let others = self
+            .raft
+            .membership()
+            .voters
+            .iter()
+            .filter(|voter| voter.0 != id);
         let stalled = others
             .clone()
             .filter(|it| self.has_stalled_disk(it.0))

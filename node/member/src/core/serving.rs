@@ -253,8 +253,9 @@ impl Core {
         let valid_ms = REMOVAL_ELECTIONS * self.config.election_ms;
         let mut reports = self.serving.reports.values();
         self.calls.draining.is_some_and(|(id, _)| id == self.id())
-            || reports
-                .any(|(at_ms, it)| it.removes == self.id() && self.time.ms() < at_ms + valid_ms)
+            || reports.any(|(at_ms, report)| {
+                report.removes == self.id() && self.time.ms() < at_ms + valid_ms
+            })
     }
 
     /// Returns whether a member has sent its clients away and has finished their requests.
@@ -313,9 +314,9 @@ mod tests {
     #[test]
     fn member_whose_disk_alone_is_stalled_keeps_its_clients_but_does_not_count() {
         assert_eq!(next(|it| it.has_lone_stalled_disk = true)[0], DiskStalled);
-        let is_current = |it: &mut Facts| {
-            it.has_lone_stalled_disk = true;
-            it.is_current = true;
+        let is_current = |facts: &mut Facts| {
+            facts.has_lone_stalled_disk = true;
+            facts.is_current = true;
         };
         assert_eq!(next(is_current), [DiskStalled; 9]);
         assert_eq!(DiskStalled.clients(), Clients::Stay);
@@ -323,15 +324,15 @@ mod tests {
 
     #[test]
     fn being_out_or_leaving_overrides_everything_else() {
-        let leaves = |it: &mut Facts| {
-            it.is_leaving = true;
-            it.is_current = true;
-            it.unconfirmed_ms = 9000;
+        let leaves = |facts: &mut Facts| {
+            facts.is_leaving = true;
+            facts.is_current = true;
+            facts.unconfirmed_ms = 9000;
         };
         assert_eq!(next(leaves), [Leaving; 9]);
-        let is_out = |it: &mut Facts| {
-            leaves(it);
-            it.is_out = true;
+        let is_out = |facts: &mut Facts| {
+            leaves(facts);
+            facts.is_out = true;
         };
         assert_eq!(next(is_out), [Out; 9]);
     }
@@ -339,10 +340,10 @@ mod tests {
     #[test]
     fn member_without_a_quorum_keeps_its_clients_unless_others_may_have_one() {
         let alone = |unconfirmed_ms, others_viable_ms| {
-            next(|it| {
-                it.has_leader = false;
-                it.unconfirmed_ms = unconfirmed_ms;
-                it.others_viable_ms = others_viable_ms;
+            next(|facts| {
+                facts.has_leader = false;
+                facts.unconfirmed_ms = unconfirmed_ms;
+                facts.others_viable_ms = others_viable_ms;
             })
         };
         assert_eq!(alone(1999, Some(60_000)), UNCHANGED);
@@ -358,9 +359,9 @@ mod tests {
         assert_eq!(next(|it| it.lag_ms = Some(2999)), UNCHANGED);
         assert_eq!(next(|it| it.lag_ms = Some(3000)), CATCHING_UP);
         assert_eq!(next(|it| it.is_installing_snapshot = true), CATCHING_UP);
-        let overloaded = next(|it| {
-            it.lag_ms = Some(3000);
-            it.most_lag = true;
+        let overloaded = next(|facts| {
+            facts.lag_ms = Some(3000);
+            facts.most_lag = true;
         });
         let expected = [
             Stalled, Starting, Behind, Stalled, Stalled, Stalled, Behind, Behind, Behind,
@@ -371,10 +372,10 @@ mod tests {
     #[test]
     fn cluster_that_cannot_commit_is_stalled_although_reads_work() {
         let waits = |uncommitted_ms, lag_ms| {
-            next(|it| {
-                it.is_current = lag_ms == 0;
-                it.lag_ms = (lag_ms > 0).then_some(lag_ms);
-                it.uncommitted_ms = uncommitted_ms;
+            next(|facts| {
+                facts.is_current = lag_ms == 0;
+                facts.lag_ms = (lag_ms > 0).then_some(lag_ms);
+                facts.uncommitted_ms = uncommitted_ms;
             })
         };
         assert_eq!(waits(2999, 0), [OK; 9]);

@@ -79,7 +79,9 @@ impl Driver {
 pub fn other_logs(disk: &dyn Disk) -> Result<Vec<String>, storage::Error> {
     let is_damaged = |name: &str| match name.strip_prefix(DAMAGED_DIR) {
         Some("") => true,
-        Some(suffix) => (suffix.strip_prefix('.')).is_some_and(|it| it.parse::<u32>().is_ok()),
+        Some(suffix) => {
+            (suffix.strip_prefix('.')).is_some_and(|number| number.parse::<u32>().is_ok())
+        }
         None => false,
     };
     let mut names = disk.list("").map_err(failed("list", disk, ""))?;

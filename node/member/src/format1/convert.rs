@@ -43,7 +43,10 @@ pub fn into(
     let incarnation = old.incarnation + 2;
     let mut seeds = Vec::new();
     // Skip the data of a removed or stale member. It is never opened again, and may be incomplete.
-    if let Some(identity) = old.member.filter(|it| !it.removed && !it.stale) {
+    if let Some(identity) = old
+        .member
+        .filter(|identity| !identity.removed && !identity.stale)
+    {
         let identity = Identity {
             incarnation: old.incarnation + 1,
             ..identity

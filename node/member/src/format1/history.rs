@@ -45,7 +45,9 @@ impl Manifest {
             _ => None,
         };
         let segments = listed.chunks_exact(32);
-        let segments = segments.map(|it| (u32_at(it, 0), u64_at(it, 8))).collect();
+        let segments = segments
+            .map(|entry| (u32_at(entry, 0), u64_at(entry, 8)))
+            .collect();
         Some(Self {
             segments,
             installed,

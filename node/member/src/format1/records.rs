@@ -65,7 +65,7 @@ pub fn identity(disk: &dyn Disk) -> Result<OldIdentity, Error> {
         // Skip a copy of the identity file that cannot be read, because there are two.
         let bytes = read_file(disk, file).ok().flatten().unwrap_or_default();
         let content = checked(&bytes, b"QRT-IDEN", 128);
-        copies.extend(content.map(|it| (u64_at(it, 16), decode_identity(file, it))));
+        copies.extend(content.map(|bytes| (u64_at(bytes, 16), decode_identity(file, bytes))));
     }
     if let [(_, one), (_, other)] = &copies[..]
         && one.directory_id != other.directory_id

@@ -38,7 +38,7 @@ impl LogStart {
                     .remnants
                     .iter()
                     .map(|it| it.id.index)
-                    .find(|it| it.0 > 0),
+                    .find(|index| index.0 > 0),
             ),
             None => Self::First,
         }

@@ -71,7 +71,11 @@ impl Lifecycle {
     /// etcd's `--force-new-cluster`: begins the next epoch without waiting for `Recover`.
     pub(super) fn force_new_cluster(&mut self) -> Result<(), LifecycleError> {
         let refused = |why| LifecycleError::Failed(format!("--force-new-cluster: {why}"));
-        let Some(identity) = self.dir.identity().filter(|it| !it.removed && !it.stale) else {
+        let Some(identity) = self
+            .dir
+            .identity()
+            .filter(|identity| !identity.removed && !identity.stale)
+        else {
             return Err(refused(
                 "the data directory is empty, or its member is removed or stale; check --data-dir"
                     .to_owned(),

@@ -327,7 +327,7 @@ impl Link {
         let peer_urls = |encoded: &[u8]| {
             let members = Members::decode(encoded).ok()?.members.into_values();
             Some(BTreeSet::from_iter(members.flat_map(|it| it.peer_urls)))
-                .filter(|it| !it.is_empty())
+                .filter(|urls| !urls.is_empty())
         };
         let ours = peer_urls(&self.sink.membership()?)?;
         let theirs = peer_urls(&self.route().query_membership().ok()?.0)?;

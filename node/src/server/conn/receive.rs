@@ -208,7 +208,7 @@ where
                         .ok_or(Unreceived::TooSlow)?,
                 };
                 let piece = match next
-                    .map(|it| it.map_err(|error| Unreceived::Broken(error.to_string())))
+                    .map(|chunk| chunk.map_err(|error| Unreceived::Broken(error.to_string())))
                 {
                     Some(piece) => piece?,
                     None if buffer.is_empty() => return Ok(None),

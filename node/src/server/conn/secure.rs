@@ -78,7 +78,7 @@ pub async fn handshake<S: Socket>(
             Some(stream)
         }
         Err(Some(failure)) => {
-            let other = other.map_or_else(|| "unknown".to_owned(), |it| it.to_string());
+            let other = other.map_or_else(|| "unknown".to_owned(), |other| other.to_string());
             port.failed(Side::Accept, &other, &failure);
             None
         }

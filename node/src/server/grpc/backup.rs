@@ -80,7 +80,7 @@ pub fn state((url, report): (String, Report)) -> pb::State {
         first_unix_ms: first.unix_ms,
         last_revision: last.revision.cast_signed(),
         last_unix_ms: last.unix_ms,
-        base_unix_ms: newest.map_or(0, |it| it.unix_ms),
+        base_unix_ms: newest.map_or(0, |point| point.unix_ms),
         lag_ms: report.lag_ms,
         gap: report.gap.unwrap_or_default(),
         prune_problem: report.prune_problem.unwrap_or_default(),

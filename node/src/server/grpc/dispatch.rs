@@ -318,8 +318,12 @@ async fn lease(
             encode(&pb::LeaseTimeToLiveResponse {
                 header: header(revision),
                 id,
-                ttl: found.as_ref().map_or(-1, |it| it.remaining.cast_signed()),
-                granted_ttl: found.as_ref().map_or(0, |it| it.granted.cast_signed()),
+                ttl: found
+                    .as_ref()
+                    .map_or(-1, |lease| lease.remaining.cast_signed()),
+                granted_ttl: found
+                    .as_ref()
+                    .map_or(0, |lease| lease.granted.cast_signed()),
                 keys: found.map(|it| it.keys).unwrap_or_default(),
             })
         }

@@ -32,7 +32,7 @@ pub async fn answer(call: Call<'_>, rpc: KeyspaceRpc, message: Bytes) -> Result<
 
 /// Serves the Keyspace service's `List` call.
 pub async fn list(call: Call<'_>, request: pb::ListRequest) -> Result<pb::ListResponse, Status> {
-    let name = Some(&*request.name).filter(|it| !it.is_empty());
+    let name = Some(&*request.name).filter(|name| !name.is_empty());
     let found = call.keyspaces(name).await?;
     let tombstone = |(client, tombstone): (Arc<str>, Tombstone)| pb::Tombstone {
         client: client.to_string(),
@@ -193,9 +193,13 @@ fn keyspace(listed: &Listed, cluster_id: u64) -> pb::Keyspace {
         used_bytes: usage.bytes,
         compact_revision: keyspace.compacted.0.max(0),
         credentials: None,
-        restoring: keyspace.lineage.restoring.as_ref().map(|it| pb::Restoring {
-            revision: it.revision.0,
-            request: it.request.clone(),
-        }),
+        restoring: keyspace
+            .lineage
+            .restoring
+            .as_ref()
+            .map(|restoring| pb::Restoring {
+                revision: restoring.revision.0,
+                request: restoring.request.clone(),
+            }),
     }
 }

@@ -91,9 +91,9 @@ pub async fn step(call: Call<'_>, request: pb::MoveRequest) -> Result<pb::MoveRe
         }
         Some(Step::Restore(restore)) => {
             bytes = restore.bytes;
-            MoveStep::Restore(restore.restoring.map(|it| Restoring {
-                revision: Revision(it.revision),
-                request: it.request,
+            MoveStep::Restore(restore.restoring.map(|restoring| Restoring {
+                revision: Revision(restoring.revision),
+                request: restoring.request,
             }))
         }
         Some(Step::Bind(bind)) => MoveStep::Bind {
@@ -183,11 +183,11 @@ fn page(page: pb::Page) -> Page {
         leases: page
             .leases
             .iter()
-            .map(|it| (LeaseId(it.id), it.ttl))
+            .map(|lease| (LeaseId(lease.id), lease.ttl))
             .collect(),
         lease_span: page
             .lease_span
-            .map(|it| (LeaseId(it.first), LeaseId(it.last))),
+            .map(|span| (LeaseId(span.first), LeaseId(span.last))),
     }
 }
 

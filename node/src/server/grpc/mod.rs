@@ -81,7 +81,8 @@ pub async fn serve(
     };
     let counted = Counted::start(&*method.counters);
     let spans = context.spans.as_ref();
-    let mut span = spans.and_then(|it| it.begin(path, &head.headers, context.service.unix_ms()));
+    let mut span =
+        spans.and_then(|spans| spans.begin(path, &head.headers, context.service.unix_ms()));
     let ended = match method.kind {
         Kind::Unary => {
             let headers = head.headers;
@@ -365,7 +366,7 @@ async fn respond_to(
             send_patiently(&mut stream, &mut transfer, connection.count(frames)).await
         };
         if sent.is_err() {
-            failures("send").inspect(|it| it.inc());
+            failures("send").inspect(|counter| counter.inc());
             return Ok(Status::new(Code::Cancelled, ""));
         }
     };

@@ -35,7 +35,7 @@ fn response(own: &MemberStatus) -> pb::VersionsResponse {
             id: member.id,
             name: member.name.clone(),
             version: known.map(|it| it.version.to_string()).unwrap_or_default(),
-            max_feature_level: known.map_or(0, |it| it.max_level.0),
+            max_feature_level: known.map_or(0, |peer| peer.max_level.0),
         }
     });
     pb::VersionsResponse {

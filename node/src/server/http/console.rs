@@ -97,7 +97,9 @@ pub async fn answer(
         None if path == "/console/status" => Ok(info::status(context)),
         None if path == "/console/samples" => {
             let after = query(head)?.into_iter().find(|(name, _)| name == "after");
-            let after_ms = after.map_or(Ok(0), |it| number(&it.0, &it.1, 0, i64::MAX))?;
+            let after_ms = after.map_or(Ok(0), |parameter| {
+                number(&parameter.0, &parameter.1, 0, i64::MAX)
+            })?;
             let samples = context.service.samples(after_ms.cast_unsigned());
             Ok(reply::json(StatusCode::OK, &samples))
         }
@@ -124,7 +126,10 @@ impl File {
     fn response(&'static self, head: &request::Parts) -> Response<Bytes> {
         let accepted = head.headers.get(header::ACCEPT_ENCODING);
         let accepted = accepted.and_then(|it| it.to_str().ok()).unwrap_or_default();
-        let (encoding, bytes) = match accepted.split(',').any(|it| it.trim() == "gzip") {
+        let (encoding, bytes) = match accepted
+            .split(',')
+            .any(|encoding| encoding.trim() == "gzip")
+        {
             true => (Some(("content-encoding", "gzip")), self.compressed()),
             false => (None, self.bytes),
         };

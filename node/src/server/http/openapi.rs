@@ -66,7 +66,9 @@ pub fn document(methods: &Methods, has_gateway: bool) -> Value {
     let mut paths = json!({});
     let mut schemas = Map::new();
     for [name, fields] in OBJECTS {
-        let fields = fields.split(' ').map(|it| (it.to_owned(), type_of(it)));
+        let fields = fields
+            .split(' ')
+            .map(|field| (field.to_owned(), type_of(field)));
         schemas.insert((*name).to_owned(), object(fields));
     }
     for &[path, method, parameters, answer, summary] in ROUTES {
@@ -89,8 +91,8 @@ pub fn document(methods: &Methods, has_gateway: bool) -> Value {
         let Some(described) = method.descriptor() else {
             continue;
         };
-        let [request, answer] =
-            [described.input(), described.output()].map(|it| message(&it, &mut schemas));
+        let [request, answer] = [described.input(), described.output()]
+            .map(|descriptor| message(&descriptor, &mut schemas));
         let answer = if described.is_server_streaming() {
             body(
                 "A stream of JSON objects, one per line",

@@ -59,7 +59,10 @@ impl Hosts {
     /// Returns the request's `Origin` if `--cors` allows it.
     pub fn listed_origin<'h>(&self, head: &'h request::Parts) -> Option<&'h HeaderValue> {
         let origin = head.headers.get(header::ORIGIN)?;
-        let is_listed = self.origins.iter().any(|it| it == "*" || origin == it);
+        let is_listed = self
+            .origins
+            .iter()
+            .any(|allowed| allowed == "*" || origin == allowed);
         is_listed.then_some(origin)
     }
 

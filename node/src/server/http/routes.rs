@@ -320,7 +320,7 @@ async fn put_key(
         match name.as_str() {
             "ttl" => {
                 let seconds = units::ttl_seconds(&String::from_utf8_lossy(&value));
-                let value = seconds.map_or(value, |it| it.to_string().into_bytes());
+                let value = seconds.map_or(value, |seconds| seconds.to_string().into_bytes());
                 ttl = Some(number(&name, &value, 1, i64::from(u32::MAX))?);
             }
             _ => return Err(unknown_parameter(&name, "ttl")),

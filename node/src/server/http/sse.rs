@@ -71,9 +71,9 @@ pub async fn watch(
         },
     );
     let ended = future::select(context.dismissal().boxed(), leader_lost.boxed());
-    let ended = ended.map(move |it| {
+    let ended = ended.map(move |either| {
         drop(held);
-        it.factor_first().0
+        either.factor_first().0
     });
     let payload = Payload::until_error(unless(messages.try_flatten().boxed(), ended), |status| {
         let code = quorate_member::metrics::CODES[status.code as usize];

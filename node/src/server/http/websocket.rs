@@ -33,7 +33,7 @@ pub type Messages = BoxStream<'static, Result<Bytes, Error>>;
 pub fn is_asked_for(head: &request::Parts) -> bool {
     let wanted = head.headers.get(header::UPGRADE);
     head.method == Method::GET
-        && wanted.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"websocket"))
+        && wanted.is_some_and(|protocol| protocol.as_bytes().eq_ignore_ascii_case(b"websocket"))
         && head.headers.contains_key(header::SEC_WEBSOCKET_KEY)
         && head.extensions.get::<OnUpgrade>().is_some()
 }
@@ -81,7 +81,7 @@ where
         left.cancel();
         ready(None)
     });
-    let frames = frames.try_filter(|it| ready(it.is_text() || it.is_binary()));
+    let frames = frames.try_filter(|frame| ready(frame.is_text() || frame.is_binary()));
     let lines = call(frames.map_ok(Message::into_data).chain(ending).boxed());
     let mut lines = pin!(lines.take_until(left.cancelled()));
     let mut kind = Data::Text;

@@ -108,9 +108,9 @@ async fn f16_member_with_a_stalled_disk_ends_watches_and_fails_readiness() {
     let mut kv = client::kv(channel(served.address()).await);
     kv.put(put(b"a", "1")).await.unwrap();
 
-    served.solo.change(|it| {
-        it.resources.sheds_clients = true;
-        it.serving = Serving::Out;
+    served.solo.change(|status| {
+        status.resources.sheds_clients = true;
+        status.serving = Serving::Out;
     });
     let mut rest = String::new();
     watch.read_to_string(&mut rest).await.unwrap();
@@ -120,9 +120,9 @@ async fn f16_member_with_a_stalled_disk_ends_watches_and_fails_readiness() {
     let reset = reset_of(&served, GO, "KV/Put", put(b"a", "2")).await;
     assert_eq!(reset, Some(h2::Reason::REFUSED_STREAM));
 
-    served.solo.change(|it| {
-        it.resources.sheds_clients = false;
-        it.serving = Serving::Serving;
+    served.solo.change(|status| {
+        status.resources.sheds_clients = false;
+        status.serving = Serving::Serving;
     });
     while kv.put(put(b"a", "3")).await.is_err() {
         tokio::time::sleep(Duration::from_millis(5)).await; // poll interval

@@ -35,7 +35,7 @@ impl Connections {
         let all = std::mem::take(&mut *self.0.lock());
         all.iter()
             .filter_map(Weak::upgrade)
-            .for_each(|it| it.cancel());
+            .for_each(|token| token.cancel());
     }
 }
 

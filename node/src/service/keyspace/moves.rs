@@ -32,7 +32,7 @@ impl Call<'_> {
     /// Returns a revision above any that a lost cluster can have reached. It had reached `known`.
     pub(crate) fn unreached_revision(self, known: i64) -> kv::Revision {
         let handle = &self.client.service.handle;
-        let own = handle.reader().map_or(0, |it| it.revision().0);
+        let own = handle.reader().map_or(0, |reader| reader.revision().0);
         handle.revision_after_loss(kv::Revision(known.max(own)))
     }
 
@@ -76,7 +76,7 @@ impl Service {
         let table = reader.keyspaces();
         let stored_bytes = table
             .get(name)
-            .map_or(0, |it| reader.footprint(it).stored_bytes);
+            .map_or(0, |keyspace| reader.footprint(keyspace).stored_bytes);
         let missing_bytes = missing_bytes(self.free_bytes(&reader), stored_bytes, bytes);
         let cause = if missing_bytes > 0 {
             format!(

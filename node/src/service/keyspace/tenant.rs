@@ -294,7 +294,9 @@ impl Scope {
 fn watch_rate(service: &Service, keyspace: &Keyspace) -> u64 {
     let table = service.handle.reader().map(|reader| reader.keyspaces());
     let current = table.as_ref().and_then(|table| table.current(keyspace));
-    let limits = current.map_or(keyspace.settings.limits, |it| it.settings.limits);
+    let limits = current.map_or(keyspace.settings.limits, |keyspace| {
+        keyspace.settings.limits
+    });
     limits
         .requests_per_second
         .saturating_mul(RESPONSE_BYTES_PER_REQUEST)
@@ -322,7 +324,8 @@ impl Service {
         let checked = RefCell::new(BTreeSet::new());
         let is_rejected = |put: &Put| {
             let keyspace = table.of_key(&put.key);
-            let unchecked = keyspace.filter(|it| checked.borrow_mut().insert(it.name.clone()));
+            let unchecked =
+                keyspace.filter(|keyspace| checked.borrow_mut().insert(keyspace.name.clone()));
             unchecked.is_some_and(|keyspace| {
                 let is_own = |put: &Put| keyspace.strip(&put.key).is_some();
                 let bytes = puts.sum(|put| u64::from(is_own(put)) * quota::put_cost(put));
@@ -404,7 +407,9 @@ impl Service {
         table: &Keyspaces,
     ) {
         let metrics = &self.metrics.server;
-        for (name, tenant) in tenants.extract_if(.., |name, it| table.has_removed(name, it.id)) {
+        for (name, tenant) in
+            tenants.extract_if(.., |name, tenant| table.has_removed(name, tenant.id))
+        {
             tenant.connections.dismiss();
             let counters = [
                 &metrics.keyspace_requests,

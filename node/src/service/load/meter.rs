@@ -90,7 +90,13 @@ impl Client {
         if let Some(reader) = self.service.handle.reader_for_status()
             && reader.auth().user(user).is_ok()
         {
-            source.owner = Owner::user(user, reader.keyspaces().of_client(user).map(|it| it.id));
+            source.owner = Owner::user(
+                user,
+                reader
+                    .keyspaces()
+                    .of_client(user)
+                    .map(|keyspace| keyspace.id),
+            );
         }
         self.service.start_meter(&source, Activity::Login, &[], 0)
     }
@@ -192,7 +198,9 @@ fn read_or_write(is_write: bool) -> Activity {
 
 /// Returns a stored key as the clients of `keyspace` see it, or nothing if they cannot.
 fn client_key<'a>(keyspace: Option<&Keyspace>, stored: &'a [u8]) -> &'a [u8] {
-    keyspace.map_or(stored, |it| it.strip(stored).unwrap_or_default())
+    keyspace.map_or(stored, |keyspace| {
+        keyspace.strip(stored).unwrap_or_default()
+    })
 }
 
 fn start_and_size(interval: &Interval) -> (&[u8], usize) {

@@ -65,7 +65,10 @@ impl Call<'_> {
             prefixes.retain(|row| overlaps(&granted.reads, row.key.as_bytes()));
         }
         let keyspaces = reader.keyspaces();
-        let names: BTreeMap<_, _> = keyspaces.all().map(|it| (it.id, &it.name)).collect();
+        let names: BTreeMap<_, _> = keyspaces
+            .all()
+            .map(|keyspace| (keyspace.id, &keyspace.name))
+            .collect();
         Ok(LoadReport {
             uptime_us: uptime_ns / 1000,
             clients: Vec::from_iter(clients.iter().map(|row| LoadRow {

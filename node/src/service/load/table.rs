@@ -58,8 +58,9 @@ impl<K: Copy + Eq> Table<K> {
         let set = &mut self.sets[index];
         set.decay(now_ns / HALF_LIFE_NS);
         let mut rows = set.hashes.iter().zip(&set.rows);
-        let found =
-            rows.position(|(it, row)| *it == hash && row.key == *key && row.owner == *owner);
+        let found = rows.position(|(row_hash, row)| {
+            *row_hash == hash && row.key == *key && row.owner == *owner
+        });
         let at = found.unwrap_or_else(|| {
             let row = Row {
                 id: mix(hash, &now_ns.to_le_bytes()),

@@ -86,7 +86,7 @@ impl Service {
         let cost_bytes = quota::put_cost(update.put);
         // The quota of a keyspace does not count its history.
         let has_space = self.shortage_for(cost_bytes).is_none()
-            && keyspace.is_none_or(|it| self.is_within_share(&reader, it, cost_bytes));
+            && keyspace.is_none_or(|keyspace| self.is_within_share(&reader, keyspace, cost_bytes));
         if has_space {
             return Ok(None);
         }
@@ -128,8 +128,12 @@ impl Service {
             let in_cluster = self.settings.quota_backend_bytes();
             let limited = keyspace.filter(|it| it.settings.limits.quota_bytes > 0);
             in_cluster.is_none_or(|quota| fits(reader.live_total().bytes, quota))
-                && limited
-                    .is_none_or(|it| fits(reader.usage(it).bytes, it.settings.limits.quota_bytes))
+                && limited.is_none_or(|keyspace| {
+                    fits(
+                        reader.usage(keyspace).bytes,
+                        keyspace.settings.limits.quota_bytes,
+                    )
+                })
         };
         fits(reader.memory().bytes, self.memory_limit().state_bytes)
             && (!reader.enlarges(update.put) || may_grow())

@@ -107,8 +107,8 @@ impl Groups {
     /// Returns the groups with live watchers that watch a key of `interval`.
     pub fn overlapping(&self, interval: &Interval) -> Vec<u64> {
         let all = self.groups.iter();
-        let found =
-            all.filter(|(_, it)| !it.live.is_empty() && it.watch.interval.overlaps(interval));
+        let found = all
+            .filter(|(_, group)| !group.live.is_empty() && group.watch.interval.overlaps(interval));
         found.map(|(number, _)| *number).collect()
     }
 

@@ -175,7 +175,7 @@ impl Hub {
     pub fn take_wakers(&mut self) -> Vec<Waker> {
         let touched = std::mem::take(&mut self.touched).into_iter();
         touched
-            .filter_map(|it| self.streams.get_mut(&it)?.outbox.waker.take())
+            .filter_map(|id| self.streams.get_mut(&id)?.outbox.waker.take())
             .collect()
     }
 
@@ -431,7 +431,8 @@ impl Hub {
     /// Sends progress to the watchers with `progress_notify` that had no event for `interval_ms`.
     pub fn report_progress(&mut self, revision: Revision, now_ms: u64, interval_ms: u64) {
         let due = self.streams.iter_mut();
-        let due = due.filter(|(_, it)| now_ms.saturating_sub(it.reported_ms) >= interval_ms);
+        let due =
+            due.filter(|(_, watcher)| now_ms.saturating_sub(watcher.reported_ms) >= interval_ms);
         for (on, stream) in due {
             stream.reported_ms = now_ms;
             for (&id, number) in &stream.ids {

@@ -105,7 +105,7 @@ impl WatchStream {
         let permitted = self.admit(&mut watch).await;
         if permitted
             .as_ref()
-            .is_err_and(|it| it.code == Code::Unavailable && *it != errors::AWAITS_AUTH)
+            .is_err_and(|status| status.code == Code::Unavailable && *status != errors::AWAITS_AUTH)
         {
             // Fail the whole stream: clients retry a failed stream, but not a rejected watcher.
             return permitted;

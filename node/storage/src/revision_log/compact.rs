@@ -181,8 +181,9 @@ impl Compactor {
     fn begin(&mut self, index: &KeyIndex<'_>) -> Result<Compacted, Error> {
         let manifest = self.shared.manifest.lock().clone();
         let mut sealed = manifest.sealed().iter().enumerate();
-        let repair =
-            sealed.find_map(|(at, it)| Some((at, self.shared.damage.rewritable(it.id, index)?)));
+        let repair = sealed.find_map(|(at, segment)| {
+            Some((at, self.shared.damage.rewritable(segment.id, index)?))
+        });
         let choice = match repair {
             Some((at, _)) => Choice::Rewrite(at..at + 1),
             None => choose(&self.shared, &manifest, index.compacted),

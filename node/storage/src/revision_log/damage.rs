@@ -105,7 +105,7 @@ impl Damage {
         self.0
             .lock()
             .entry(segment)
-            .and_modify(|it| it.survey = survey);
+            .and_modify(|damaged| damaged.survey = survey);
     }
 
     fn survey(&self, segment: u32) -> Option<Arc<Survey>> {
@@ -125,7 +125,9 @@ impl Damage {
     pub fn rewritable(&self, segment: u32, index: &KeyIndex<'_>) -> Option<Arc<Survey>> {
         let survey = self.survey(segment)?;
         for lost in &survey.lost {
-            if WantedValue::of(lost).is_some_and(|it| !(index.is_live)(&it.key, it.revision)) {
+            if WantedValue::of(lost)
+                .is_some_and(|wanted| !(index.is_live)(&wanted.key, wanted.revision))
+            {
                 lost.is_obsolete.store(true, Ordering::Release);
             }
         }
@@ -141,7 +143,10 @@ impl LogReader {
     /// Describes the first segment that is known to be damaged, until all are repaired.
     pub fn damage(&self) -> Option<String> {
         let damaged = self.shared.damage.0.lock();
-        damaged.values().next().map(|it| it.description.clone())
+        damaged
+            .values()
+            .next()
+            .map(|damage| damage.description.clone())
     }
 
     /// Returns the numbers of the segments that are known to be damaged.

@@ -102,7 +102,9 @@ impl LogReader {
         let mut found = AppliedMark::default();
         for listed in &segments {
             let last_mark = self.shared.last_mark(listed.id);
-            if let Some(mark) = last_mark.filter(|it| listed.len > 0 && it.applied.index <= index) {
+            if let Some(mark) =
+                last_mark.filter(|mark| listed.len > 0 && mark.applied.index <= index)
+            {
                 found = mark;
                 continue;
             }

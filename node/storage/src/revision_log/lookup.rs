@@ -29,7 +29,7 @@ pub fn find_values(
         let nonce = nonce.or_else(|| Some(segment::read_header(&*file, path, 0).ok()?.1))?;
         let opened = Opened::new(&*file, path, 0, nonce);
         let trailer = segment::read_trailer(&opened, len).ok().flatten();
-        let (low, high) = trailer.map_or((0, u64::MAX), |it| it.revisions);
+        let (low, high) = trailer.map_or((0, u64::MAX), |trailer| trailer.revisions);
         let is_here = |head: &&[u8]| (low..=high).contains(&u64_at(head, 0));
         if bytes >= bytes_max || !wanted.iter().any(is_here) {
             return None;

@@ -37,7 +37,7 @@ impl Replayable {
             None => manifest
                 .installed
                 .as_ref()
-                .map_or(AppliedMark::default(), |it| it.mark),
+                .map_or(AppliedMark::default(), |installed| installed.mark),
         };
         manifest.is_replayable.then(|| Self {
             sealed: mark.applied,

@@ -207,7 +207,10 @@ impl Snapshotter {
     /// Returns the applied state of the latest batch, whether or not it is durable.
     pub fn newest_mark(&self) -> AppliedMark {
         let progress = self.shared.progress.lock();
-        progress.marks.back().map_or(progress.synced, |it| it.said)
+        progress
+            .marks
+            .back()
+            .map_or(progress.synced, |mark| mark.said)
     }
 
     /// Takes a snapshot of the last durable applied state, from which `meta` computes the metadata.
@@ -470,7 +473,7 @@ impl Snapshot {
             let segment = view.segments.values().find(|it| it.nonce == nonce);
             return Err(Error::Corrupt {
                 path,
-                segment: segment.map_or(0, |it| it.id),
+                segment: segment.map_or(0, |segment| segment.id),
                 offset,
                 what,
             });

@@ -168,7 +168,9 @@ impl Survey {
     }
 
     pub fn lost_at(&self, location: Location) -> Option<&Arc<Lost>> {
-        let found = self.lost.binary_search_by_key(&location, |it| it.location);
+        let found = self
+            .lost
+            .binary_search_by_key(&location, |record| record.location);
         found.ok().map(|at| &self.lost[at])
     }
 }
@@ -197,7 +199,7 @@ impl Surveyor {
         self.end = frame.offset + frame.bytes.len() as u64;
         let body = frame.body();
         match frame.header.kind {
-            Kind::Mark => self.mark = frame::decode_mark(body).map(|it| (it.said, self.end)),
+            Kind::Mark => self.mark = frame::decode_mark(body).map(|mark| (mark.said, self.end)),
             Kind::Chunks => self.data_end = seal::data_end(body),
             Kind::Index => {
                 self.data_end = seal::data_end(body);

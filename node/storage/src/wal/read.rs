@@ -24,7 +24,10 @@ impl Wal {
     pub fn read(&mut self, wanted: &LoadWanted) -> io::Result<Vec<Entry>> {
         let first = wanted.first.index;
         let path_of = |it: &SegmentState| self.files.path(&segment::file_name(it.id));
-        let live = self.segments.iter().map(|it| (*it, path_of(it)));
+        let live = self
+            .segments
+            .iter()
+            .map(|segment| (*segment, path_of(segment)));
         let all = Vec::from_iter(self.files.kept().chain(live));
         // When that segment was started, the log ended before the entry.
         let start = all.iter().rposition(|(segment, _)| segment.base < first);

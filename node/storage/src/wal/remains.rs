@@ -47,7 +47,7 @@ pub(crate) fn collect(survey: &Survey) -> Remains {
             None => Some(survey.watermark),
             Some(next) => next
                 .filter(|it| it.start == Start::Resume)
-                .map(|it| it.synced),
+                .map(|header| header.synced),
         };
         let follows_seal = at > 0 && scans[at - 1].next == Some(scan.id);
         reader.header(scan, follows_seal || scan.id == 1);

@@ -120,7 +120,7 @@ impl Wal {
             return Ok(None);
         };
         let mut segments = self.segments.iter();
-        let successor = segments.position(|it| it.id > damaged && !it.base_was_cut);
+        let successor = segments.position(|segment| segment.id > damaged && !segment.base_was_cut);
         let needed = successor.map_or(self.last().index, |at| self.segments[at].base);
         if successor.is_none() {
             self.guarded(|wal| {

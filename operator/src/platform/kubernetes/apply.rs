@@ -335,7 +335,8 @@ impl Kubernetes {
         uid: &VolumeUid,
     ) -> Result<(), Error> {
         let claim = live.claims.get(&stamp.slot);
-        let change = claim.and_then(|it| claim_metadata::patch(&live.names, storage, &it.metadata));
+        let change =
+            claim.and_then(|claim| claim_metadata::patch(&live.names, storage, &claim.metadata));
         let mut change = change.unwrap_or_default();
         let annotations = &mut change["metadata"]["annotations"];
         for (key, value) in claims::annotations(stamp) {

@@ -29,7 +29,7 @@ pub(super) fn state(pod: &Pod) -> (LifeState, Option<String>) {
         return (LifeState::Starting, None);
     };
     let mut inits = status.init_container_statuses.iter().flatten();
-    let init = inits.find_map(|it| failure("init container", "initContainers", it));
+    let init = inits.find_map(|status| failure("init container", "initContainers", status));
     let others = status.container_statuses.iter().flatten();
     let mut sidecars = others.filter(|it| it.name != MEMBER_CONTAINER);
     let sidecar = sidecars.find_map(|it| failure("sidecar", "sidecars", it));

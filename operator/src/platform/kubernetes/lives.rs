@@ -162,7 +162,9 @@ fn state(
 }
 
 fn unscheduled(pod: &Pod, claim: Option<&PersistentVolumeClaim>) -> (LifeState, Option<String>) {
-    let Some(why) = find_condition(pod, "PodScheduled").and_then(|it| it.message.clone()) else {
+    let Some(why) =
+        find_condition(pod, "PodScheduled").and_then(|condition| condition.message.clone())
+    else {
         return (LifeState::Starting, None);
     };
     let (pending, trouble) = match claim {

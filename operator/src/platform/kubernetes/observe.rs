@@ -391,7 +391,7 @@ fn object_view(object: &KvCluster, left: bool, keyspaces: Seen<Vec<String>>) -> 
         is_replaced: object
             .annotations()
             .get(ANNOTATION_REPLACE_CLUSTER)
-            .is_some_and(|it| it == "true"),
+            .is_some_and(|value| value == "true"),
         requests_stay: false,
         unreadable: None,
     }

@@ -56,7 +56,7 @@ pub(super) fn view(
         quantity::bytes(&requests.get("storage")?.0)
     });
     let other_class =
-        template.is_some_and(|it| it.storage_class_name != storage.storage_class_name);
+        template.is_some_and(|template| template.storage_class_name != storage.storage_class_name);
     let life = |(slot, pod): (&Slot, &Pod)| {
         let view = lives::view(pod, claims.get(slot), revision.as_deref(), now);
         let labelled = names.are_on(&pod.metadata);

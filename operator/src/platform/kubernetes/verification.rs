@@ -92,7 +92,10 @@ impl Kubernetes {
         let Some(failed) = scheduled.filter(|at| Some(*at) > status.last_success_time) else {
             return Verification::Idle(status);
         };
-        let cause = self.last_error(names).await.map(|it| format!(": {it}"));
+        let cause = self
+            .last_error(names)
+            .await
+            .map(|error| format!(": {error}"));
         let failure = format!("the run at {failed} failed{}", cause.unwrap_or_default());
         Verification::Idle(VerificationStatus {
             failure: reports::text(&failure),

@@ -378,7 +378,11 @@ impl Local {
         if let Some(copies) = &self.state.status.copies {
             return Ok(copies.adoption.is_some());
         }
-        Ok(self.has_passed || self.volumes()?.values().all(|it| it.origin != Origin::Copy))
+        Ok(self.has_passed
+            || self
+                .volumes()?
+                .values()
+                .all(|volume| volume.origin != Origin::Copy))
     }
 
     pub(super) fn start(&mut self, slot: Slot, now: UnixMs) -> Result<(), Error> {

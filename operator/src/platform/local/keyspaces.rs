@@ -56,7 +56,7 @@ pub enum KeyspaceProgress<'a> {
 /// Returns the keyspaces of a manifest, which may use these clusters.
 pub(super) fn read(manifest: &Manifest, clusters: &[String]) -> Result<Vec<KvKeyspace>, String> {
     let file = manifest.path().display().to_string();
-    let mut all = manifest::keyspaces(&file, &manifest.text).map_err(|it| it.to_string())?;
+    let mut all = manifest::keyspaces(&file, &manifest.text).map_err(|error| error.to_string())?;
     let mut names = std::collections::BTreeSet::new();
     for keyspace in &mut all {
         let name = keyspace.name_any();
@@ -286,7 +286,7 @@ async fn observe(
         listed = contact
             .read(keyspace)
             .await
-            .map_or_else(|it| Seen::Unknown(it.to_string()), Seen::Known);
+            .map_or_else(|error| Seen::Unknown(error.to_string()), Seen::Known);
         if listed.known().is_some() {
             break;
         }
@@ -294,7 +294,7 @@ async fn observe(
     let endpoints = status
         .members
         .iter()
-        .map(|it| format!("http://{}", ports.client(it.ordinal)));
+        .map(|member| format!("http://{}", ports.client(member.ordinal)));
     let cluster = Cluster {
         is_deleting: false,
         exists: true,

@@ -102,7 +102,9 @@ pub(super) fn parse(path: &Path, text: &str, name: Option<&str>) -> Result<KvClu
         parts.collect::<Option<Vec<u64>>>()
     };
     let own = env!("CARGO_PKG_VERSION");
-    if numbers(&cluster.spec.version).is_some_and(|it| it.len() == 3 && Some(it) < numbers(own)) {
+    if numbers(&cluster.spec.version)
+        .is_some_and(|version| version.len() == 3 && Some(version) < numbers(own))
+    {
         own.clone_into(&mut cluster.spec.version);
     }
     Ok(cluster)

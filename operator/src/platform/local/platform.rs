@@ -107,7 +107,8 @@ impl Local {
     /// response.
     async fn nodes(&mut self) -> BTreeMap<Slot, Seen<NodeView>> {
         let keepers = self.keepers.iter();
-        let running = keepers.filter_map(|(slot, it)| Some((*slot, it.running()?.process.pid)));
+        let running =
+            keepers.filter_map(|(slot, keeper)| Some((*slot, keeper.running()?.process.pid)));
         let running: BTreeMap<Slot, u32> = running.collect();
         let slots: Vec<Slot> = running.keys().copied().collect();
         let answers = self.admin.identities(&slots).await;

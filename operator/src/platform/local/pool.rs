@@ -56,7 +56,7 @@ impl Pool {
             let cluster = super::manifest::parse(&options.manifest, &manifest.text, Some(name));
             cluster.map_err(Error::Manifest)?;
             let dir = dir_of(options.data_dir.as_deref(), name, names.len())?;
-            let port = StateFile::of(&dir).load()?.map(|it| it.base_port);
+            let port = StateFile::of(&dir).load()?.map(|state| state.base_port);
             places.push((dir, port));
         }
         let stored = Vec::from_iter(places.iter().map(|it| it.1));

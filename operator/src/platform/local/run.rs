@@ -172,7 +172,7 @@ fn progress<'a>(local: &'a Local, pass: &'a Pass<Error>) -> Progress<'a> {
     let doing = match pass.plan.as_ref().map(|plan| (&plan.step, foremost(plan))) {
         None => "the spec has never been valid".to_owned(),
         Some((Some(step), None)) => {
-            working.map_or_else(|| step.name().to_owned(), |it| it.message.clone())
+            working.map_or_else(|| step.name().to_owned(), |note| note.message.clone())
         }
         Some((_, Some(note))) => note.message.clone(),
         Some((None, None)) => String::new(),
@@ -186,7 +186,10 @@ fn progress<'a>(local: &'a Local, pass: &'a Pass<Error>) -> Progress<'a> {
         error,
         manifest_error: local.unreadable.as_deref(),
         converged: converged(pass) && local.unreadable.is_none(),
-        unverified: spec.verify_schedule().and(spec.archive()).map(|it| it.url),
+        unverified: spec
+            .verify_schedule()
+            .and(spec.archive())
+            .map(|archive| archive.url),
     }
 }
 

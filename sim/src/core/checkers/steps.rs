@@ -145,7 +145,7 @@ fn confirmed_by_the_two(
 ) -> Result<(), Violation> {
     let mut sent = running.out.messages.iter().map(|it| &it.message);
     let is_confirmed =
-        sent.any(|it| matches!(it, Message::ReadIndexResponse { floor: Some(_), .. }));
+        sent.any(|message| matches!(message, Message::ReadIndexResponse { floor: Some(_), .. }));
     let membership = running.node.membership();
     let suffice = super::is_quorum(membership, |voter| [follower, leader].contains(voter));
     ensure(!is_confirmed || suffice, "read-context-fresh", || {

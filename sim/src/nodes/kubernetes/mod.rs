@@ -172,8 +172,9 @@ impl Kubernetes {
         ensure(has_converged, "follows-spec", || {
             let conditions = self.field("kvclusters", CLUSTER, "/status/conditions");
             let conditions = conditions.as_array().into_iter().flatten();
-            let said =
-                conditions.filter(|it| it["type"] == "Progressing" || it["type"] == "Degraded");
+            let said = conditions.filter(|condition| {
+                condition["type"] == "Progressing" || condition["type"] == "Degraded"
+            });
             let said: Vec<String> = said.map(|it| it["message"].to_string()).collect();
             format!("{} of {wanted} members: {}", members.len(), said.join(", "))
         })

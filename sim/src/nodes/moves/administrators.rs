@@ -88,7 +88,7 @@ impl Link {
             routes: None,
         };
         let create =
-            |it: Client| async move { it.call(Terms::default()).change_keyspace(op).await };
+            |client: Client| async move { client.call(Terms::default()).change_keyspace(op).await };
         let answer = self.world.any_machine(&mut self.tape).ask(create);
         answer.is_some_and(|sent| sent.map_or_else(|it| it.code == Code::AlreadyExists, |_| true))
     }
@@ -99,8 +99,8 @@ impl Link {
             generation: keyspace.generation,
             deletes_keys: true,
         };
-        let removed =
-            self.call(|it| async move { it.call(Terms::default()).change_keyspace(op).await });
+        let removed = self
+            .call(|client| async move { client.call(Terms::default()).change_keyspace(op).await });
         removed.ok().map(drop)
     }
 }
@@ -109,12 +109,14 @@ impl Side for Link {
     type Error = ();
 
     async fn list(&mut self, request: pb::ListRequest) -> Result<pb::ListResponse, ()> {
-        self.call(|it| async move { list_keyspaces(it.call(Terms::default()), request).await })
+        self.call(
+            |client| async move { list_keyspaces(client.call(Terms::default()), request).await },
+        )
     }
 
     async fn set(&mut self, request: pb::SetRequest) -> Result<(), ()> {
-        self.call(|it| async move {
-            set_keyspace(it.call(Terms::default()), request)
+        self.call(|client| async move {
+            set_keyspace(client.call(Terms::default()), request)
                 .await
                 .map(drop)
         })
@@ -123,7 +125,9 @@ impl Side for Link {
     async fn export(&mut self, mut request: pb::ExportRequest) -> Result<pb::ExportResponse, ()> {
         // Use small pages, so that an export takes several requests.
         request.bytes_max = self.tape.between(1, 600);
-        self.call(|it| async move { export_keyspace(it.call(Terms::default()), request).await })
+        self.call(
+            |client| async move { export_keyspace(client.call(Terms::default()), request).await },
+        )
     }
 
     async fn step(&mut self, request: pb::MoveRequest) -> Result<(), ()> {
@@ -132,8 +136,8 @@ impl Side for Link {
         if is_after_freeze && self.world.has_faults() && self.tape.chance(100) {
             sleep_ms(self.tape.below(14_000));
         }
-        self.call(|it| async move {
-            move_keyspace(it.call(Terms::default()), request)
+        self.call(|client| async move {
+            move_keyspace(client.call(Terms::default()), request)
                 .await
                 .map(drop)
         })?;
@@ -190,10 +194,11 @@ fn relocate(
     let listed = [links[0].read(name)?, links[1].read(name)?];
     let rows = [listed[0].keyspaces.first(), listed[1].keyspaces.first()];
     let is_source = |at: &usize| {
-        rows[*at].is_some_and(|it| match it.stage() {
+        rows[*at].is_some_and(|keyspace| match keyspace.stage() {
             pb::Stage::Filling => false,
-            pb::Stage::Moved => rows[1 - at]
-                .is_some_and(|to| to.move_id == it.move_id && to.stage() == pb::Stage::Filling),
+            pb::Stage::Moved => rows[1 - at].is_some_and(|to| {
+                to.move_id == keyspace.move_id && to.stage() == pb::Stage::Filling
+            }),
             pb::Stage::Active | pb::Stage::Frozen => true,
         })
     };
@@ -275,7 +280,7 @@ fn reroute(links: &mut [Link; 2], wanted: &[pb::Partition]) -> Option<bool> {
         if let Some(change) = change {
             let saved = link.save(
                 ROUTED,
-                stored.map_or(0, |it| it.generation),
+                stored.map_or(0, |keyspace| keyspace.generation),
                 Some(change.clone()),
             );
             let is_second = stored.is_some_and(|it| it.routes.is_some());
@@ -296,9 +301,10 @@ pub fn settle_routes(worlds: &Pair) -> Result<(), Violation> {
         for key in 0..WRITERS {
             let request =
                 RangeRequest::new(Interval::Key(format!("keyspaces/{ROUTED}/k{key}").into()));
-            let count = links[1].call(|it| async move {
-                it.call(Terms::default())
-                    .range(request, |it, _| it.count)
+            let count = links[1].call(|client| async move {
+                client
+                    .call(Terms::default())
+                    .range(request, |result, _| result.count)
                     .await
             });
             seed |= u64::from(count.ok()? > 0) << key;

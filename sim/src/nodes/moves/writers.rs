@@ -258,7 +258,7 @@ impl Writer {
         let mut tape = Tape::new(worlds[0].random());
         let was_served = self.home.is_some();
         let homes = (0..2)
-            .filter(|it| self.read(worlds, *it, &mut tape).is_some())
+            .filter(|cluster| self.read(worlds, *cluster, &mut tape).is_some())
             .count();
         ensure(homes == 1 || homes == 0 && !was_served, "one-home", || {
             format!("{homes} clusters serve {:?} of {}", self.key, self.keyspace)

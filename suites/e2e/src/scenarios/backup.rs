@@ -215,7 +215,7 @@ fn restore_while_the_operator_is_killed(setup: &Setup) -> Result<Cluster> {
         let killer = Killer::start(setup.kube)?;
         let fields = setup.backup() + &setup.restore("ifEmpty: Fail");
         let created = setup.create(NAMESPACE, 1, &fields);
-        let converged = created.and_then(|it| it.wait_converged(1).map(|()| it));
+        let converged = created.and_then(|cluster| cluster.wait_converged(1).map(|()| cluster));
         let kills = killer.stop()?;
         println!("  the operator was killed {kills} times");
         ensure!(kills > 0, "the restore finished before the first kill");

@@ -56,7 +56,7 @@ pub fn adopted(kube: &Kube) -> Result<()> {
     namespace::delete(cluster)?;
     let listed = kube.json(&["get", "pv"])?;
     let all = listed["items"].as_array().into_iter().flatten();
-    for volume in all.filter(|it| it["spec"]["claimRef"]["namespace"] == NAMESPACE) {
+    for volume in all.filter(|volume| volume["spec"]["claimRef"]["namespace"] == NAMESPACE) {
         kube.kubectl(&["delete", "pv", &text(&volume["metadata"]["name"])])?;
     }
     Ok(())
@@ -119,7 +119,10 @@ fn as_restored(mut object: Value) -> Value {
     }
     if let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut) {
         spec.remove("nodeName");
-        if spec.get("clusterIP").is_some_and(|it| it != "None") {
+        if spec
+            .get("clusterIP")
+            .is_some_and(|address| address != "None")
+        {
             spec.retain(|key, _| !key.starts_with("clusterIP"));
         }
     }

@@ -131,7 +131,7 @@ fn rejects_invalid_specs(pool: &Cluster, shop: &str) -> Result<()> {
             "must have no resources",
         ),
     ] {
-        let refusal = pool.apply(&manifest).err().map(|it| it.to_string());
+        let refusal = pool.apply(&manifest).err().map(|error| error.to_string());
         let is_explained = refusal.as_ref().is_some_and(|it| it.contains(message));
         ensure!(is_explained, "expected {message:?}, got {refusal:?}");
     }

@@ -29,7 +29,7 @@ fn protect_and_recover(kube: &Kube) -> Result<()> {
         let said = cluster.kubectl(&["delete", target, "--dry-run=server"]);
         let is_denied = said
             .as_ref()
-            .is_err_and(|it| it.to_string().contains("allow-deletion=true"));
+            .is_err_and(|error| error.to_string().contains("allow-deletion=true"));
         ensure!(is_denied, "{target} is not protected: {said:?}");
     }
     // Scaling down must delete a PVC despite deletion protection. Its PV is retained.
@@ -69,7 +69,7 @@ pub(super) fn delete(cluster: Cluster) -> Result<()> {
         let volumes = kube.kubectl(&["get", "pv"]).unwrap_or_default();
         !volumes
             .lines()
-            .any(|it| it.contains("shop/") && it.contains("Bound"))
+            .any(|line| line.contains("shop/") && line.contains("Bound"))
     })
 }
 

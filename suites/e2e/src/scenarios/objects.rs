@@ -59,7 +59,7 @@ pub fn are_shown_as_kubectl_does(kube: &Kube) -> Result<()> {
             let version = |object: &Value| object["metadata"]["resourceVersion"].clone();
             match served
                 .iter()
-                .find(|it| id(it) == id(&ours) && version(it) == version(&ours))
+                .find(|object| id(object) == id(&ours) && version(object) == version(&ours))
             {
                 None => left.push(key),
                 Some(theirs) => {
@@ -90,8 +90,10 @@ fn served(kube: &Kube) -> Result<Vec<Value>> {
     let mut list = kube.json(&["get", "--all-namespaces", &resources])?;
     // Remove the only defaults that the API server adds on read.
     let items = list["items"].as_array_mut().into_iter().flatten();
-    let claims =
-        items.filter_map(|it| it.pointer_mut("/spec/volumeClaimTemplates")?.as_array_mut());
+    let claims = items.filter_map(|item| {
+        item.pointer_mut("/spec/volumeClaimTemplates")?
+            .as_array_mut()
+    });
     for claim in claims.flatten().filter_map(Value::as_object_mut) {
         claim.retain(|field, _| field != "apiVersion" && field != "kind");
     }

@@ -179,7 +179,8 @@ pub fn no_warnings(kube: &Kube, namespace: &str, uid: &str) -> Result<()> {
     let selector = format!("--field-selector=type=Warning,involvedObject.uid={uid}");
     let events = kube.json(&["get", "events", "--namespace", namespace, &selector])?;
     let events = events["items"].as_array().into_iter().flatten();
-    let lines = Vec::from_iter(events.map(|it| format!("{}: {}", it["reason"], it["message"])));
+    let lines =
+        Vec::from_iter(events.map(|event| format!("{}: {}", event["reason"], event["message"])));
     ensure!(
         lines.is_empty(),
         "Warning events without a fault:\n{}",

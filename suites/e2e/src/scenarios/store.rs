@@ -140,7 +140,8 @@ pub fn leader(kube: &Kube) -> Result<usize> {
     let mut leader = None;
     wait::until("all members are ready, and one leads", STEP_MAX, || {
         let is_ready = |port| page(kube, port, "/readyz").is_ok_and(|(status, _)| status == 200);
-        let leads = |port| metric(kube, port, "etcd_server_is_leader").is_ok_and(|it| it == "1");
+        let leads =
+            |port| metric(kube, port, "etcd_server_is_leader").is_ok_and(|value| value == "1");
         leader = MEMBERS.iter().position(|(_, port)| leads(*port));
         leader.is_some() && MEMBERS.iter().all(|(_, port)| is_ready(*port))
     })?;
@@ -282,7 +283,7 @@ fn no_errors(kube: &Kube) -> Result<()> {
     let of_store = |line: &&str| {
         ["etcd", "rpc error", "grpc"]
             .iter()
-            .any(|it| line.contains(it))
+            .any(|word| line.contains(word))
     };
     let said = Vec::from_iter(log.lines().filter(is_trouble).filter(of_store));
     let mut others = said.clone();

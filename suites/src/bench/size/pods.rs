@@ -71,7 +71,7 @@ fn measure(stage: &Stage, pods: u32) -> Result<[f64; 3]> {
     cluster.spawn(0, &[])?;
     limits.push(Cgroup::limiting_memory(cluster.pid(0), MEMORY_BYTES)?);
     cluster.wait_for(0, TIMEOUT)?;
-    let [key, end] = ["k/", "k0"].map(|it| BASE64_STANDARD.encode(it));
+    let [key, end] = ["k/", "k0"].map(|key| BASE64_STANDARD.encode(key));
     let all = json!({"key": key, "range_end": end, "count_only": true});
     let found = integer(&call(&cluster, 0, "kv/range", &all)?["count"]);
     let restart_s = start.elapsed().as_secs_f64();

@@ -174,7 +174,7 @@ impl<'a> Store<'a> {
 
     /// Fails unless a member has all keys.
     fn verify(&self, slot: usize) -> Result<()> {
-        let [key, end] = ["k/", "k0"].map(|it| BASE64_STANDARD.encode(it));
+        let [key, end] = ["k/", "k0"].map(|key| BASE64_STANDARD.encode(key));
         let request = json!({"key": key, "range_end": end, "count_only": true});
         let count = integer(&call(&self.cluster, slot, "kv/range", &request)?["count"]);
         ensure!(

@@ -49,7 +49,7 @@ impl Server {
         fs::create_dir_all(&dir)?;
         let credentials = keys
             .each_ref()
-            .map(|it| json!({"accessKey": it.id, "secretKey": it.secret}));
+            .map(|key| json!({"accessKey": key.id, "secretKey": key.secret}));
         let identity = json!({"name": "test", "credentials": credentials, "actions": ["Admin"]});
         fs::write(
             dir.join("s3.json"),
@@ -81,7 +81,7 @@ impl Server {
                 agent
                     .get(url)
                     .call()
-                    .is_ok_and(|it| it.status().is_success())
+                    .is_ok_and(|response| response.status().is_success())
             };
             let bucket = format!("{filer}/buckets/{BUCKET}/");
             drop(agent.post(&bucket).send_empty());

@@ -145,7 +145,8 @@ fn wrong_series(
             faults.push(format!("{name} is {value}, not {text} ({low} to {high})"));
         }
     }
-    let missing = (patterns.iter()).filter(|it| !it.0.ends_with('?') && !used.contains(&it.0));
+    let missing =
+        (patterns.iter()).filter(|pattern| !pattern.0.ends_with('?') && !used.contains(&pattern.0));
     faults.extend(missing.map(|it| format!("{} is missing", it.0)));
     Ok(faults)
 }
@@ -187,7 +188,7 @@ fn evaluate(text: &str, facts: &Facts) -> Result<f64> {
 
 /// A tidy rule: `expected.yaml` has a value for every dashboard panel, and names no other panel.
 pub fn every_panel_has_a_value() -> Result<Vec<Finding>> {
-    let panels = BTreeSet::from_iter(dashboards::queries()?.into_iter().map(|it| it.place));
+    let panels = BTreeSet::from_iter(dashboards::queries()?.into_iter().map(|query| query.place));
     let states = states()?;
     let mut named = BTreeSet::new();
     let mut valued = BTreeSet::new();
@@ -204,8 +205,9 @@ pub fn every_panel_has_a_value() -> Result<Vec<Finding>> {
         }
     }
     let file = "xtask/src/chart/states/expected.yaml";
-    let missing = (panels.difference(&valued)).map(|it| format!("{file}: add a value for {it}"));
-    let unknown = (named.difference(&panels)).map(|it| format!("{file}: {it} is not a panel"));
+    let missing =
+        (panels.difference(&valued)).map(|panel| format!("{file}: add a value for {panel}"));
+    let unknown = (named.difference(&panels)).map(|name| format!("{file}: {name} is not a panel"));
     Ok(missing.chain(unknown).collect())
 }
 

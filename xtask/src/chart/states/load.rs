@@ -51,7 +51,7 @@ impl Load {
 
     /// Returns the recent request rates and the mean put `latency`. Call it once a second.
     pub fn facts(&mut self) -> Facts {
-        let now = (self.counts.ended.each_ref()).map(|it| it.load(Ordering::Relaxed));
+        let now = (self.counts.ended.each_ref()).map(|count| count.load(Ordering::Relaxed));
         self.readings.push_back((wait::now(), now));
         let is_old = |reading: &(Instant, _)| reading.0.elapsed().as_secs() >= RATE_SECONDS;
         while self.readings.get(1).is_some_and(is_old) {
@@ -99,9 +99,12 @@ fn send(counts: &Counts, endpoints: &[String], client: u32, rate: u32, token: Op
         counts.ended[3].fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
         let get = (turn % 5 == client % 5).then(|| get.call());
         for (kind, response) in [Some(put), get].into_iter().flatten().enumerate() {
-            let status =
-                response.and_then(|mut it| it.body_mut().read_to_vec().map(|_| it.status()));
-            let is_ok = status.as_ref().is_ok_and(|it| *it == 200 || *it == 404);
+            let status = response.and_then(|mut response| {
+                response.body_mut().read_to_vec().map(|_| response.status())
+            });
+            let is_ok = status
+                .as_ref()
+                .is_ok_and(|code| *code == 200 || *code == 404);
             counts.ended[if is_ok { kind } else { 2 }].fetch_add(1, Ordering::Relaxed);
             if kind == 0 && status.is_err() {
                 endpoints.next();

@@ -135,10 +135,12 @@ fn rolling_restart(setup: Setup<'_>) -> Result<()> {
     let mut world = setup.start()?.loaded();
     let mut waiting = vec![0, 1, 2];
     while !waiting.is_empty() {
-        let role = |slot| world::status(&world.cluster.endpoint(slot)).map(|it| it["role"].clone());
+        let role = |slot| {
+            world::status(&world.cluster.endpoint(slot)).map(|status| status["role"].clone())
+        };
         let leader = waiting
             .iter()
-            .position(|slot| role(*slot).is_ok_and(|it| it == "leader"));
+            .position(|slot| role(*slot).is_ok_and(|role| role == "leader"));
         let slot = waiting.remove(leader.unwrap_or(0));
         // Space out the restarts, so that no `rate()` window contains two of them.
         std::thread::sleep(Duration::from_secs(expected::RATE_SECONDS + 2));
@@ -165,12 +167,12 @@ fn learner_down(mut setup: Setup<'_>) -> Result<()> {
     let all = Vec::from_iter(all).join(",");
     world.cluster.start_fourth(&all)?;
     wait::until("the learner's state", PATIENCE, || {
-        world::status(&world.cluster.endpoint(3)).is_ok_and(|it| it["keys"] == 100)
+        world::status(&world.cluster.endpoint(3)).is_ok_and(|status| status["keys"] == 100)
     })?;
     wait::until("the learner's name", PATIENCE, || {
         world
             .quorate("member list")
-            .is_ok_and(|it| it.contains("m3"))
+            .is_ok_and(|listed| listed.contains("m3"))
     })?;
     world.cluster.kill(3);
     world.check()

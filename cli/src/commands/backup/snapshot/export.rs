@@ -117,7 +117,7 @@ pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
         if [Some(&from), args.source_wal_dir.as_ref()]
             .into_iter()
             .flatten()
-            .any(|it| is_within(file, it))
+            .any(|dir| is_within(file, dir))
         {
             return Err(Failure::usage(
                 "the export would change its source. Choose a file outside it.",

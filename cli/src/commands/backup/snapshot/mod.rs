@@ -154,7 +154,7 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
         }
         SnapshotCommand::Status(source) => match source.find().await? {
             Found::File(file, _scratch) => source.read(&file, "Reading", |snapshot| {
-                file_bytes = file.metadata().ok().map(|it| it.len());
+                file_bytes = file.metadata().ok().map(|metadata| metadata.len());
                 snapshot.summary().map_err(|why| failed(&source.file, &why))
             })?,
             Found::Directory => {

@@ -20,7 +20,9 @@ pub struct Part {
 impl Part {
     pub fn new(target: &Path) -> io::Result<Self> {
         let target = std::path::absolute(target)?;
-        let is_replaceable = target.metadata().map_or(true, |it| it.is_file());
+        let is_replaceable = target
+            .metadata()
+            .map_or(true, |metadata| metadata.is_file());
         let dir = target.parent().filter(|_| is_replaceable);
         let dir =
             dir.ok_or_else(|| io::Error::other("not a regular file. Specify a file path."))?;

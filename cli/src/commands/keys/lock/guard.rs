@@ -30,7 +30,7 @@ impl Guard {
     pub fn start() -> Result<Self, Failure> {
         let start = || {
             // This link still works after an upgrade has replaced the binary.
-            let link = Some(PathBuf::from("/proc/self/exe")).filter(|it| it.exists());
+            let link = Some(PathBuf::from("/proc/self/exe")).filter(|path| path.exists());
             Command::new(link.map_or_else(std::env::current_exe, Ok)?)
                 .arg0("quorate")
                 .arg(COMMAND)

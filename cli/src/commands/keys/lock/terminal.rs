@@ -29,8 +29,8 @@ impl Terminal {
     pub fn open() -> Self {
         // A process in the background can change the foreground only while it blocks this signal.
         let is_blocked = SigSet::from(SIGTTOU).thread_block().is_ok();
-        let is_piped =
-            fstat(stdout()).is_ok_and(|it| FileType::from_raw_mode(it.st_mode) == FileType::Fifo);
+        let is_piped = fstat(stdout())
+            .is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::Fifo);
         Self {
             device: File::open("/dev/tty").ok().filter(|_| is_blocked),
             is_wanted: stdin().is_terminal() && !is_piped,

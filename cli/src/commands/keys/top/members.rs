@@ -170,8 +170,8 @@ impl Measurement {
             let member = list
                 .members
                 .iter()
-                .find(|it| it.id == id && !it.name.is_empty());
-            member.map_or_else(|| hex(id), |it| it.name.clone())
+                .find(|member| member.id == id && !member.name.is_empty());
+            member.map_or_else(|| hex(id), |member| member.name.clone())
         };
         for (id, (before, after)) in &by_id {
             self.ranking.add(before, after);

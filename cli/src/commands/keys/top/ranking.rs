@@ -108,8 +108,8 @@ impl List {
             let usage = self.0.entry(subject(row)).or_default();
             usage.work += rate(row.work, earlier.map(|it| it.work));
             for now in &row.activities {
-                let old =
-                    earlier.and_then(|it| it.activities.iter().find(|it| it.kind == now.kind));
+                let old = earlier
+                    .and_then(|report| report.activities.iter().find(|it| it.kind == now.kind));
                 if old == Some(now) {
                     continue;
                 }

@@ -180,7 +180,9 @@ impl Written {
             ]
         };
         let all = self.counts.values();
-        let total = all.fold([0; 3], |sum, it| [0, 1, 2].map(|at| sum[at] + it[at]));
+        let total = all.fold([0; 3], |sum, counts| {
+            [0, 1, 2].map(|at| sum[at] + counts[at])
+        });
         let mut rows = vec![row("(all)".to_owned(), total)];
         rows.extend(
             self.busiest()

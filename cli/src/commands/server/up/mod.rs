@@ -344,8 +344,14 @@ impl Picture {
     /// Returns the status as a single line for a pipe.
     fn line(&self, with_step: bool) -> String {
         let status = &self.status;
-        let describe =
-            |it: &MemberStatus| format!("{}={}{}", it.ordinal, state(it), mark(it, status));
+        let describe = |member: &MemberStatus| {
+            format!(
+                "{}={}{}",
+                member.ordinal,
+                state(member),
+                mark(member, status)
+            )
+        };
         let members: Vec<String> = status.members.iter().map(describe).collect();
         let mut line = format!(
             "{} {} ready {} | {}",

@@ -67,8 +67,12 @@ pub async fn run(
 
 fn line(name: &str, status: &KvKeyspaceStatus, message: Option<&str>) -> String {
     let partitions = status.partitions.iter();
-    let partitions =
-        partitions.map(|it| format!("{} in {} at {}", it.name, it.cluster, it.endpoint));
+    let partitions = partitions.map(|partition| {
+        format!(
+            "{} in {} at {}",
+            partition.name, partition.cluster, partition.endpoint
+        )
+    });
     let head = format!(
         "keyspace {name} {}",
         status.phase.as_deref().unwrap_or("Pending")

@@ -123,7 +123,7 @@ struct Counts {
 
 pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
     let path = args.file.as_ref().filter(|path| path.as_os_str() != "-");
-    let name = path.map_or("standard input".into(), |it| it.to_string_lossy());
+    let name = path.map_or("standard input".into(), |path| path.to_string_lossy());
     let rejected = |why: String| Failure::usage(format!("{name}: {why}. Nothing was changed."));
     let input = match path.map(File::open) {
         Some(Ok(file)) => check(progress::reading(file), args.format),

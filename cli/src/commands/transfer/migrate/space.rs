@@ -26,7 +26,7 @@ pub async fn history_bytes_max(source: &Store, target: &Store) -> usize {
         status.unwrap_or_default()
     };
     let used_bytes = status(source).await.db_size_in_use;
-    let quota_bytes = Some(status(target).await.db_size_quota).filter(|it| *it > 0);
+    let quota_bytes = Some(status(target).await.db_size_quota).filter(|quota| *quota > 0);
     let quota_bytes = quota_bytes.unwrap_or(i64::MAX);
     if used_bytes > quota_bytes - quota_bytes / QUOTA_PARTS {
         eprintln!(

@@ -22,7 +22,10 @@ impl RealNetwork {
     /// As in etcd, `0.0.0.0` and `[::]` each accept both IPv4 and IPv6, unless `all` has another
     /// address with the same port. With `is_shared`, other processes may listen there too.
     pub fn bind(at: SocketAddr, all: &[SocketAddr], is_shared: bool) -> io::Result<TcpListener> {
-        let is_alone = at.port() == 0 || all.iter().all(|it| *it == at || it.port() != at.port());
+        let is_alone = at.port() == 0
+            || all
+                .iter()
+                .all(|address| *address == at || address.port() != at.port());
         if !at.ip().is_unspecified() || !is_alone {
             return listen(at, true, is_shared);
         }

@@ -62,7 +62,7 @@ impl Heads {
         // Take the common prefix from the key that the caller is about to read anyway.
         let prefix = &key_at(start.min(last))[..self.shared];
         if key.starts_with(prefix) {
-            let ties = heads[start..].iter().take_while(|it| **it == wanted);
+            let ties = heads[start..].iter().take_while(|head| **head == wanted);
             start..start + ties.count()
         } else if key < prefix {
             0..0

@@ -31,7 +31,7 @@ impl Piece<'_> {
             Self::Many { keys, bytes } => (*keys, *bytes),
             Self::One(entry) => entry
                 .at(revision)
-                .map_or((0, 0), |it| (1, it.location.disk_bytes().into())),
+                .map_or((0, 0), |version| (1, version.location.disk_bytes().into())),
         }
     }
 }

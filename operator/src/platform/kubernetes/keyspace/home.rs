@@ -71,8 +71,11 @@ impl Keyspaces {
         let archived = backup.and_then(|it| it.last_revision).unwrap_or(0);
         let restore = cluster.spec.restore();
         let is_standby = restore.is_some_and(|it| it.follow) && !record.is_bootstrapped();
-        let has_stopped =
-            cluster.spec.hibernate && self.has_pods(&cluster.name_any()).await.is_ok_and(|it| !it);
+        let has_stopped = cluster.spec.hibernate
+            && self
+                .has_pods(&cluster.name_any())
+                .await
+                .is_ok_and(|has_pods| !has_pods);
         let found = Cluster {
             rest: is_standby
                 .then_some(Reason::Standby)

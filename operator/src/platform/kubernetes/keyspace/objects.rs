@@ -66,7 +66,8 @@ impl Keyspaces {
     ) -> Result<Objects, Error> {
         let stored = self.read_secret(&credentials_name(keyspace)).await?;
         let mut objects = Objects {
-            are_orphaned: (stored.iter()).any(|it| render::is_orphaned(keyspace, &it.metadata)),
+            are_orphaned: (stored.iter())
+                .any(|object| render::is_orphaned(keyspace, &object.metadata)),
             credentials: TenantCredentials::authorities(
                 stored
                     .as_ref()
@@ -81,7 +82,7 @@ impl Keyspaces {
         let pooled = |name| {
             clusters
                 .get(name)
-                .filter(|it| it.tls.client.authority_secret_name.is_some())
+                .filter(|cluster| cluster.tls.client.authority_secret_name.is_some())
         };
         let places = placed(keyspace, observed);
         for (partition, place) in keyspace.spec.partitions.iter().zip(&places) {
@@ -92,9 +93,9 @@ impl Keyspaces {
         }
         let used = places
             .iter()
-            .flat_map(|it| [&it.cluster].into_iter().chain(&it.moving_to));
+            .flat_map(|place| [&place.cluster].into_iter().chain(&place.moving_to));
         let pool = used.clone().filter_map(pooled);
-        let pool = Vec::from_iter(pool.map(|it| (&it.authorities, &it.tls)));
+        let pool = Vec::from_iter(pool.map(|pool| (&pool.authorities, &pool.tls)));
         // Skip the credentials while a cluster is unreadable, so that they keep its CA.
         let is_unreadable = |name| matches!(observed.homes.get(name), Some(Home::Unreadable(_)));
         if !pool.is_empty() && !{ used }.any(is_unreadable) {

@@ -139,7 +139,7 @@ impl Keyspaces {
         if !platform
             .read_cluster()
             .await?
-            .is_some_and(|it| is_in_pool(&it))
+            .is_some_and(|cluster| is_in_pool(&cluster))
         {
             return Ok(None);
         }

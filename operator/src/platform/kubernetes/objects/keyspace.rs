@@ -27,10 +27,12 @@ fn metadata(keyspace: &KvKeyspace, name: String) -> ObjectMeta {
         (LABEL_KEYSPACE, &instance),
     ];
     let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned()));
-    let owner = keyspace.controller_owner_ref(&()).map(|it| OwnerReference {
-        block_owner_deletion: Some(true),
-        ..it
-    });
+    let owner = keyspace
+        .controller_owner_ref(&())
+        .map(|owner| OwnerReference {
+            block_owner_deletion: Some(true),
+            ..owner
+        });
     ObjectMeta {
         name: Some(name),
         namespace: keyspace.namespace(),

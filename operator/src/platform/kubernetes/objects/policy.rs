@@ -70,7 +70,7 @@ pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
 }
 
 pub(super) fn dns() -> NetworkPolicyEgressRule {
-    let ports = DNS_PORTS.map(|it| [port("UDP", it), port("TCP", it)]);
+    let ports = DNS_PORTS.map(|number| [port("UDP", number), port("TCP", number)]);
     NetworkPolicyEgressRule {
         ports: Some(ports.concat()),
         to: None,

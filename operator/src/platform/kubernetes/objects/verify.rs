@@ -114,8 +114,8 @@ fn pod_spec(inputs: &Inputs, archive: Archive, timeline: Option<&str>) -> PodSpe
         .filter(|it| it.mount_path.is_some());
     let volumes = backup::volumes(spec).chain(extra.map(|it| it.volume.clone()));
     // Keep only the node affinity, because the members' anti-affinity could exclude every node.
-    let affinity = spec.scheduling.affinity.as_ref().map(|it| Affinity {
-        node_affinity: it.node_affinity.clone(),
+    let affinity = spec.scheduling.affinity.as_ref().map(|affinity| Affinity {
+        node_affinity: affinity.node_affinity.clone(),
         ..Affinity::default()
     });
     PodSpec {

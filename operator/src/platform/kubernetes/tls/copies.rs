@@ -40,9 +40,12 @@ impl Kubernetes {
         let mut surplus = BTreeSet::new();
         for name in listed
             .split_terminator(',')
-            .filter(|it| !wanted.contains(*it))
+            .filter(|name| !wanted.contains(*name))
         {
-            let there = self.read_secret(name).await.map_err(|it| it.to_string())?;
+            let there = self
+                .read_secret(name)
+                .await
+                .map_err(|error| error.to_string())?;
             // Only copies have the `RENDERED` annotation, so a CA or leaf Secret is never deleted.
             let is_copy =
                 annotation(there.as_ref(), RENDERED).is_some() && name != credentials_name(names);
@@ -55,7 +58,7 @@ impl Kubernetes {
             && let Some(pool) = self
                 .pool_of(names, signer)
                 .await
-                .map_err(|it| it.to_string())?
+                .map_err(|error| error.to_string())?
         {
             return Err(format!(
                 "the format Kamaji would reveal the key of the shared CA in Secret {pool}. Rotate \

@@ -33,8 +33,9 @@ pub(super) struct Shared {
 impl Shared {
     pub(super) fn holds(&self, authority: Option<&Authority>) -> bool {
         let secret = self.secret.as_ref();
-        let is_stored =
-            |it: &Authority| entry(secret, CURRENT.0) == Some(it.kept().certificate_pem.as_bytes());
+        let is_stored = |authority: &Authority| {
+            entry(secret, CURRENT.0) == Some(authority.kept().certificate_pem.as_bytes())
+        };
         annotation(secret, SHARED).is_some() && authority.is_some_and(is_stored)
     }
 }

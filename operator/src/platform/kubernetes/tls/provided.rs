@@ -68,7 +68,7 @@ fn read(delivered: &Delivered, of: Use, names: &Names, spec: &TlsSpec, now_s: i6
         authority_not_after_s: leaf.not_after_s,
     };
     let mut extra = spec.client.extra_names.iter().filter(|_| of == Use::Client);
-    if let Some(missing) = extra.find(|it| !leaf.dns_names.contains(it) && !leaf.covers(it)) {
+    if let Some(missing) = extra.find(|name| !leaf.dns_names.contains(name) && !leaf.covers(name)) {
         let text = format!(
             "Secret {name} has no certificate for {missing} yet. If this persists, run `kubectl \
              describe certificate` to see why cert-manager has not issued it."

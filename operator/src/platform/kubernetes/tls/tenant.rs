@@ -99,7 +99,7 @@ impl Secrets {
     pub(in super::super) fn client_signer(&self) -> String {
         let kept = self.managed.get(&Use::Client);
         let signer = kept.and_then(|kept| kept.signer());
-        signer.map_or_else(String::new, |it| it.facts.subject.clone())
+        signer.map_or_else(String::new, |signer| signer.facts.subject.clone())
     }
 
     /// Returns the time that applications get in each phase of a rotation of the client CA.
@@ -140,7 +140,7 @@ impl Secrets {
         let dropped = (kept.phase == Phase::NewLeaves).then_some(&*old.facts.subject);
         let held = tenants
             .iter()
-            .filter(|it| depends_on_old_ca(it, &new.facts.subject, dropped, since));
+            .filter(|tenant| depends_on_old_ca(tenant, &new.facts.subject, dropped, since));
         kept.held_for = held.filter_map(|it| it.metadata.name.clone()).collect();
     }
 }
