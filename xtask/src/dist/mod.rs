@@ -62,7 +62,7 @@ fn archive(program: &Path, staging: &Path, out: &Path) -> Result<PathBuf> {
     let root = staging.join(&name);
     install_program(program, &root)?;
     notices::write(&root)?;
-    let manual = shell::root().join("docs/operations/static-clusters.md");
+    let manual = deployed("systemd", "README.md");
     install(&manual, &root.join("README.md"), "644")?;
     for file in ["quorate.service", "quorate.yaml"] {
         install(
