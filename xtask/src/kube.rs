@@ -1,5 +1,5 @@
-//! `cargo xtask kube` and `cargo xtask image`: build and run the binary in `suites/e2e/`. It is built on
-//! demand, so that other commands do not wait for its dependencies.
+//! `cargo xtask kube` and `cargo xtask image`: build and run the binary in `suites/e2e/`. It is
+//! built on demand, so that other commands do not wait for its dependencies.
 
 use anyhow::{Error, Result};
 use quorate_support::shell;
