@@ -107,14 +107,17 @@ impl Context {
     }
 }
 
-/// During a live switch, the two options lead to different clusters.
-fn reject_endpoints_with_admin(matches: &ArgMatches) -> Result<(), Failure> {
-    let has_admin = matches
-        .subcommand()
-        .is_some_and(|(_, command)| command.ids().any(|id| id == "admin"));
-    if has_admin && matches.value_source("endpoints") == Some(ValueSource::CommandLine) {
+/// A variable that is left over from a live switch must not redirect a change of the members.
+fn reject_hidden_admin(matches: &ArgMatches) -> Result<(), Failure> {
+    let Some(("member", member)) = matches.subcommand() else {
+        return Ok(());
+    };
+    let is_typed = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
+    let is_hidden = member.value_source("admin") == Some(ValueSource::EnvVariable);
+    if is_hidden && (is_typed("endpoints") || is_typed("context")) {
         return Err(Failure::usage(
-            "--endpoints cannot be used with --admin or QUORATE_ADMIN. Omit or unset one of them.",
+            "QUORATE_ADMIN may lead to another cluster than the selected endpoints. Unset it to use \
+             them, or pass --admin.",
         ));
     }
     Ok(())
@@ -123,7 +126,7 @@ fn reject_endpoints_with_admin(matches: &ArgMatches) -> Result<(), Failure> {
 /// Returns the effective options. An explicitly selected context overrides environment variables.
 /// The current context applies only if no endpoints are given. Command-line flags override both.
 pub fn resolve(common: Common, matches: &ArgMatches) -> Result<Common, Failure> {
-    reject_endpoints_with_admin(matches)?;
+    reject_hidden_admin(matches)?;
     let least = match common.context {
         Some(_) => ValueSource::CommandLine,
         None => ValueSource::EnvVariable,

@@ -122,7 +122,7 @@ pub fn filled(cluster: &Cluster, template: &str, message: &str) -> String {
     });
     let unready = members
         .iter()
-        .filter(|it| !it.ready)
+        .filter(|member| !member.ready)
         .map(|member| member.pod.clone());
     let is_ready = |pod: &String| {
         members

@@ -193,6 +193,10 @@ fn saved_contexts_shell_and_tab_completion_work_against_a_cluster() {
                 "top t",
             ),
             (
+                "! QUORATE_ADMIN=$QUORATE_ENDPOINTS quorate member list --context here",
+                "QUORATE_ADMIN may lead to another cluster",
+            ),
+            (
                 "! quorate context add secret --user a:b",
                 "cannot store a password",
             ),

@@ -9,12 +9,11 @@ use std::process::{Command, Stdio};
 
 pub fn run(tools: &Tools) -> Result<()> {
     type Case = fn(&mut Pair<'_>) -> Result<()>;
-    let cases: [(&str, Case); 6] = [
+    let cases: [(&str, Case); 5] = [
         ("a second mirror", second_mirror),
         ("a wrong CA after the takeover", wrong_ca),
         ("a leader without the flags", leader_without_flags),
         ("a fence that cannot be lifted", stuck_abort),
-        ("both kinds of endpoints", both_endpoints),
         ("separate restores on the way back", separate_restores),
     ];
     for (name, case) in cases {
@@ -102,11 +101,6 @@ fn stuck_abort(pair: &mut Pair<'_>) -> Result<()> {
     await_log(&pair.ours, 0, 0, "Holding")?;
     pair.tools.control(&pair.etcd, "user delete client")?;
     retry(|| pair.tools.control(&pair.ours, "put a b --user=root:secret")).map(drop)
-}
-
-fn both_endpoints(pair: &mut Pair<'_>) -> Result<()> {
-    let remove = format!("member remove m2 --endpoints={}", pair.etcd.endpoints());
-    expect_error(pair.admin(&remove), "cannot be used with --admin")
 }
 
 /// Without `--initial-cluster`, each restore is a cluster of its own, with the same IDs.
