@@ -1,7 +1,7 @@
 //! Tests the requests that auth rejects. `cargo xtask differential` compares the allowed requests
 //! with etcd.
 
-use crate::single_node::SingleNode;
+use crate::test_node::TestNode;
 use quorate_kv::auth::AuthOp;
 use quorate_node::NodeConfig;
 use quorate_node::client::{Caller, Identity, Put, Terms};
@@ -15,7 +15,7 @@ const B: &str = "Yg==";
 const C: &str = "Yw==";
 const D: &str = "ZA==";
 
-pub fn post(lone: &SingleNode, token: &str, path: &str, body: &Value) -> Value {
+pub fn post(lone: &TestNode, token: &str, path: &str, body: &Value) -> Value {
     let head = format!("POST /v3/{path} HTTP/1.0\r\nAuthorization: {token}");
     let lines =
         std::io::BufRead::lines(std::io::BufReader::new(lone.send(&head, &body.to_string())));
@@ -25,7 +25,7 @@ pub fn post(lone: &SingleNode, token: &str, path: &str, body: &Value) -> Value {
     serde_json::from_str(&first.expect("a body")).expect("JSON")
 }
 
-pub fn log_in(lone: &SingleNode, name: &str) -> String {
+pub fn log_in(lone: &TestNode, name: &str) -> String {
     let answer = post(
         lone,
         "",
@@ -37,7 +37,7 @@ pub fn log_in(lone: &SingleNode, name: &str) -> String {
 
 /// Enables auth with the users root and ada. Ada may read and write from a to b, read from b to c
 /// and from x on, and write c. Lease 1 has key d, lease 2 has key b, and lease 3 has none.
-pub fn guard(lone: &SingleNode) {
+pub fn guard(lone: &TestNode) {
     let permit = |kind, key, end| json!({"name": "r", "perm": {"permType": kind, "key": key, "range_end": end}});
     for (path, body) in [
         ("lease/grant", json!({"ID": 1, "TTL": 600})),
@@ -66,8 +66,8 @@ pub fn guard(lone: &SingleNode) {
     }
 }
 
-async fn guarded() -> SingleNode {
-    let lone = SingleNode::new().await;
+async fn guarded() -> TestNode {
+    let lone = TestNode::new().await;
     guard(&lone);
     lone.restarted().await
 }
@@ -187,7 +187,7 @@ async fn password_change_invalidates_tokens_and_no_secret_is_stored() {
 
 #[tokio::test]
 async fn jwt_survives_a_restart_but_not_a_password_change() {
-    let restart = async |lone: SingleNode| {
+    let restart = async |lone: TestNode| {
         let secret = lone.data.path().join("secret");
         std::fs::write(&secret, lone.data.path().as_os_str().as_encoded_bytes()).unwrap();
         let jwt = JwtSettings {
@@ -197,7 +197,7 @@ async fn jwt_survives_a_restart_but_not_a_password_change() {
             ttl_ms: 600_000,
         };
         lone.node.stop().await;
-        SingleNode::configured(lone.data, |config: &mut NodeConfig| {
+        TestNode::configured(lone.data, |config: &mut NodeConfig| {
             config.tokens = Tokens::Jwt(jwt)
         })
         .await

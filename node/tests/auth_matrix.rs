@@ -4,7 +4,7 @@
 //! (gRPC, gateway, plain HTTP).
 
 use crate::auth::{guard, post};
-use crate::single_node::SingleNode;
+use crate::test_node::TestNode;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use http_body_util::{BodyExt, Full};
@@ -165,7 +165,7 @@ fn token(secret: &[u8], user: &str, expiry: u32) -> String {
 }
 
 /// Starts two members, so that there is a leader and a follower.
-async fn start(secret: &[u8]) -> [SingleNode; 2] {
+async fn start(secret: &[u8]) -> [TestNode; 2] {
     let listeners = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.10:0"));
     let [a, b] = listeners.map(|bound| bound.and_then(|it| it.local_addr()).expect("a free port"));
     let [a, b] = [("a", a), ("b", b)].map(|(name, own)| {
@@ -180,7 +180,7 @@ async fn start(secret: &[u8]) -> [SingleNode; 2] {
         );
         let args: Vec<_> = line.split(' ').map(str::to_owned).collect();
         match flags::parse(CalledAs::Etcd, &args, &BTreeMap::new()) {
-            Ok(Request::Run(config, _)) => SingleNode::of(Node::start(*config).expect("it starts"), data),
+            Ok(Request::Run(config, _)) => TestNode::of(Node::start(*config).expect("it starts"), data),
             other => panic!("{other:?}"),
         }
     });
@@ -189,7 +189,7 @@ async fn start(secret: &[u8]) -> [SingleNode; 2] {
 
 /// Calls a gRPC method, and returns its error or its first response as text.
 async fn over_grpc(
-    member: &SingleNode,
+    member: &TestNode,
     method: &MethodDescriptor,
     body: &Value,
     token: Option<&str>,
@@ -218,7 +218,7 @@ async fn over_grpc(
 }
 
 /// Sends an HTTP request, and returns the first line of the response body.
-pub fn over_http(member: &SingleNode, route: &str, body: &Value, token: Option<&str>) -> String {
+pub fn over_http(member: &TestNode, route: &str, body: &Value, token: Option<&str>) -> String {
     let header = token
         .map(|it| format!("\r\nAuthorization: {it}"))
         .unwrap_or_default();
@@ -232,7 +232,7 @@ pub fn over_http(member: &SingleNode, route: &str, body: &Value, token: Option<&
 }
 
 /// Sends every case as one caller, and returns the number of responses that were checked.
-async fn ask_everything(member: &SingleNode, (token, refusal): &Asker) -> usize {
+async fn ask_everything(member: &TestNode, (token, refusal): &Asker) -> usize {
     let token = token.as_deref();
     let cases = cases();
     let mut judged = 0;

@@ -2,7 +2,7 @@
 //!
 //! The compactor thread receives its settings at startup and at runtime, and exits with the node.
 
-use crate::single_node;
+use crate::test_node;
 use quorate_node::Node;
 use quorate_node::client::{Caller, Interval, Put, RangeRequest, Revision, Terms};
 use quorate_node::config::{AutoCompaction, HotSettings};
@@ -30,7 +30,7 @@ async fn node(data: &TempDir, auto_compaction: AutoCompaction) -> Node {
         auto_compaction,
         ..HotSettings::default()
     };
-    single_node::start(data, hot).await
+    test_node::start(data, hot).await
 }
 
 /// Writes once; returns the revision.

@@ -1,7 +1,7 @@
 //! Tests that a member serves no data from a state whose access rules may be outdated.
 
 use crate::auth::guard;
-use crate::single_node::{SingleNode, until};
+use crate::test_node::{TestNode, until};
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, join_all};
 use quorate_api::{client, etcdserverpb as pb};
@@ -69,7 +69,7 @@ fn start(data: &TempDir, url: &str) -> Node {
 
 impl Joiner {
     /// Adds a learner to `leader`'s cluster, and lets `remaining_bytes` of the log reach it.
-    async fn join(leader: &SingleNode, remaining_bytes: usize) -> Self {
+    async fn join(leader: &TestNode, remaining_bytes: usize) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let url = format!("http://{}", listener.local_addr().expect("a bound socket"));
         let data = TempDir::new().expect("room for a directory");
@@ -190,7 +190,7 @@ async fn served_calls(node: &Node) -> Vec<&'static str> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_member_serves_nothing_until_it_has_caught_up_even_across_a_restart() {
-    let leader = SingleNode::new().await;
+    let leader = TestNode::new().await;
     let revision = leader.put("secret", 1, 0).await;
     for _ in 0..12 {
         leader.put("filler", 500_000, 0).await;
@@ -215,7 +215,7 @@ async fn new_member_serves_nothing_until_it_has_caught_up_even_across_a_restart(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarted_member_without_a_quorum_serves_serializable_reads_under_its_rules() {
-    let leader = SingleNode::new().await;
+    let leader = TestNode::new().await;
     leader.put("secret", 1, 0).await;
     guard(&leader);
     let joiner = Joiner::join(&leader, usize::MAX).await;

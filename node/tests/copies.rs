@@ -1,6 +1,6 @@
 //! Tests the limits on the values that `ignore_value` puts copy.
 
-use crate::single_node::{SingleNode, until};
+use crate::test_node::{TestNode, until};
 use futures_util::future::join_all;
 use quorate_kv::{Put, Txn, TxnOp};
 use quorate_node::client::{Bootstrap, Caller, Terms};
@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 const IN_USE: &str = "etcd_mvcc_db_total_size_in_use_in_bytes";
 
-async fn fill(lone: &SingleNode, keys: usize, value_bytes: usize) {
+async fn fill(lone: &TestNode, keys: usize, value_bytes: usize) {
     for number in 0..keys {
         lone.put(&number.to_string(), value_bytes, 0).await;
     }
@@ -25,7 +25,7 @@ fn copy_of(number: usize) -> Put {
 }
 
 /// Copies the values of these keys in one transaction, with a nested transaction for each.
-async fn copy(lone: &SingleNode, keys: Range<usize>) -> Result<(), Status> {
+async fn copy(lone: &TestNode, keys: Range<usize>) -> Result<(), Status> {
     let txn = |success| Txn {
         success,
         ..Txn::default()
@@ -36,12 +36,12 @@ async fn copy(lone: &SingleNode, keys: Range<usize>) -> Result<(), Status> {
     call.txn(txn(nested.collect())).await.map(drop)
 }
 
-async fn with_quota(quota_bytes: u64) -> SingleNode {
+async fn with_quota(quota_bytes: u64) -> TestNode {
     let configure = |config: &mut NodeConfig| {
         config.hot.quota_backend_bytes = Some(quota_bytes);
         config.quota_alarm = true;
     };
-    SingleNode::configured(TempDir::new().expect("room for a directory"), configure).await
+    TestNode::configured(TempDir::new().expect("room for a directory"), configure).await
 }
 
 #[tokio::test]
@@ -87,7 +87,7 @@ async fn canceled_copies_still_count_toward_the_quota() {
 }
 
 /// Starts a member with the smallest memory limit and 50 MB of values, at this feature level.
-async fn small_member(level: u32) -> SingleNode {
+async fn small_member(level: u32) -> TestNode {
     let data = TempDir::new().expect("room for a directory");
     let mut options = NodeOptions::from(NodeConfig::managed("lone", data.path().join("data")));
     options.config.max_feature_level = Some(level);
@@ -108,7 +108,7 @@ async fn small_member(level: u32) -> SingleNode {
         levels.is_ok_and(|(_, current)| current.0 == level)
     };
     until("the feature level to rise", has_risen).await;
-    let lone = SingleNode::of(node, data).await;
+    let lone = TestNode::of(node, data).await;
     fill(&lone, 50, 1_000_000).await;
     lone
 }

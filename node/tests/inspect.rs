@@ -1,7 +1,7 @@
 //! Tests browsing a store: children, search, leases, and the console's API.
 
 use crate::auth::{guard, log_in, post};
-use crate::single_node::SingleNode;
+use crate::test_node::TestNode;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorate_api::client;
@@ -21,7 +21,7 @@ fn put(key: &[u8], value: &'static str) -> Request {
 }
 
 /// Runs the requests in one transaction, and returns its revision.
-async fn write(lone: &SingleNode, all: impl IntoIterator<Item = Request>) -> i64 {
+async fn write(lone: &TestNode, all: impl IntoIterator<Item = Request>) -> i64 {
     let success = all
         .into_iter()
         .map(|it| pb::RequestOp { request: Some(it) })
@@ -41,7 +41,7 @@ async fn write(lone: &SingleNode, all: impl IntoIterator<Item = Request>) -> i64
 }
 
 /// Returns the children from all pages, and the number of pages.
-async fn children(lone: &SingleNode, mut request: ChildrenRequest) -> (Vec<Child>, usize) {
+async fn children(lone: &TestNode, mut request: ChildrenRequest) -> (Vec<Child>, usize) {
     let mut all = Vec::new();
     for pages in 1.. {
         let page = client::inspect(lone.channel.clone())
@@ -70,7 +70,7 @@ fn expected(keys: &BTreeSet<Vec<u8>>, prefix: &[u8], delimiter: &[u8]) -> Vec<(V
 
 #[tokio::test]
 async fn key_tree_listing_matches_a_model_at_every_revision_and_page_size() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     let mut keys = BTreeSet::new();
     let mut states = Vec::new();
     let mut random = 1_u64;
@@ -123,7 +123,7 @@ async fn key_tree_listing_matches_a_model_at_every_revision_and_page_size() {
 #[tokio::test]
 async fn key_browsing_limits_the_number_of_keys_that_it_scans() {
     const KEYS: u64 = 120_000;
-    let lone = SingleNode::configured(TempDir::new().unwrap(), |config| {
+    let lone = TestNode::configured(TempDir::new().unwrap(), |config| {
         config.max_txn_ops = 10_000
     })
     .await;
@@ -186,7 +186,7 @@ async fn key_browsing_limits_the_number_of_keys_that_it_scans() {
 
 #[tokio::test]
 async fn listings_hide_keys_and_leases_that_the_user_may_not_read() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     for key in ["a/1", "c/1", "x/1"] {
         lone.put(key, 1, 0).await;
     }
@@ -251,7 +251,7 @@ async fn listings_hide_keys_and_leases_that_the_user_may_not_read() {
 
 #[tokio::test]
 async fn read_only_console_rejects_writes_but_other_clients_can_write() {
-    let lone = SingleNode::configured(TempDir::new().unwrap(), |config| {
+    let lone = TestNode::configured(TempDir::new().unwrap(), |config| {
         config.hot.console = Console::ReadOnly
     })
     .await;
@@ -304,7 +304,7 @@ async fn read_only_console_rejects_writes_but_other_clients_can_write() {
 
 #[tokio::test]
 async fn cross_site_link_may_open_the_console_page_but_no_other_route() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     let ask = |line: &str, host| {
         lone.http(
             &format!("{line} HTTP/1.0\r\nHost: {host}\r\nSec-Fetch-Site: cross-site"),
@@ -328,7 +328,7 @@ async fn cross_site_link_may_open_the_console_page_but_no_other_route() {
 
 #[tokio::test]
 async fn lease_paging_does_not_leak_ids_that_the_user_may_not_see() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     for id in 10..260 {
         post(&lone, "", "lease/grant", &json!({"ID": id, "TTL": 600}));
     }

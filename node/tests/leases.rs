@@ -1,18 +1,18 @@
 //! Tests leases, and the locks and elections that are built on them.
 
-use crate::single_node::{SingleNode, next, until};
+use crate::test_node::{TestNode, next, until};
 use crate::watches::{Watching, all_from};
 use quorate_api::{client, etcdserverpb as pb, v3electionpb as election};
 use tokio::task::JoinHandle;
 
-async fn grant(lone: &SingleNode, ttl: i64) -> i64 {
+async fn grant(lone: &TestNode, ttl: i64) -> i64 {
     let granted = client::lease(lone.channel.clone())
         .lease_grant(pb::LeaseGrantRequest { id: 0, ttl })
         .await;
     granted.expect("a lease").into_inner().id
 }
 
-async fn revoke(lone: &SingleNode, id: i64) {
+async fn revoke(lone: &TestNode, id: i64) {
     client::lease(lone.channel.clone())
         .lease_revoke(pb::LeaseRevokeRequest { id })
         .await
@@ -20,10 +20,7 @@ async fn revoke(lone: &SingleNode, id: i64) {
 }
 
 /// Begins a campaign with a new lease, and returns once it is in the queue.
-async fn campaign(
-    lone: &SingleNode,
-    value: &'static str,
-) -> (i64, JoinHandle<Result<i64, String>>) {
+async fn campaign(lone: &TestNode, value: &'static str) -> (i64, JoinHandle<Result<i64, String>>) {
     let lease = grant(lone, 600).await;
     let mut stub = client::election(lone.channel.clone());
     let mut watching = Watching::open(lone, all_from(0)).await;
@@ -45,7 +42,7 @@ async fn campaign(
 
 #[tokio::test]
 async fn revoke_after_restart_deletes_only_the_attached_keys() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     let ours = grant(&lone, 600).await;
     let other = grant(&lone, 600).await;
     for (key, lease) in [
@@ -66,7 +63,7 @@ async fn revoke_after_restart_deletes_only_the_attached_keys() {
 
 #[tokio::test]
 async fn keep_alive_responses_stay_in_order_and_repeats_skip_the_raft_log() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     let id = grant(&lone, 600).await;
     let mut stub = client::lease(lone.channel.clone());
     for ids in [vec![id], [id, 404].repeat(500)] {
@@ -93,7 +90,7 @@ async fn keep_alive_responses_stay_in_order_and_repeats_skip_the_raft_log() {
 
 #[tokio::test]
 async fn g18_election_candidates_win_in_order_with_increasing_fencing_tokens() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     let mut stub = client::election(lone.channel.clone());
     let observed = stub
         .observe(election::LeaderRequest { name: "e".into() })

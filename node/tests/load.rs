@@ -1,7 +1,7 @@
 //! Tests which load is charged to whom, and who may see it.
 
 use crate::auth::{guard, log_in, post};
-use crate::single_node::{SingleNode, until};
+use crate::test_node::{TestNode, until};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::FutureExt;
@@ -10,7 +10,7 @@ use quorate_node::client::{Caller, Identity, Terms};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 
-pub fn load(lone: &SingleNode, token: &str) -> Value {
+pub fn load(lone: &TestNode, token: &str) -> Value {
     post(lone, token, "inspect/load", &json!({}))
 }
 
@@ -33,7 +33,7 @@ fn sum(rows: &[&Value], kind: &str, counter: &str) -> u64 {
 
 #[tokio::test]
 async fn requests_are_charged_to_their_prefix_over_every_protocol() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     let revision = lone.put("app/a", 100_000, 0).await;
     let key = STANDARD.encode("app/a");
     let watch = json!({"create_request": {"key": key, "start_revision": revision}});
@@ -76,7 +76,7 @@ async fn requests_are_charged_to_their_prefix_over_every_protocol() {
 
 #[tokio::test]
 async fn canceled_denied_and_incomplete_requests_are_charged_to_their_user() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     guard(&lone);
     let token = log_in(&lone, "ada");
     let denied = post(
@@ -116,7 +116,7 @@ async fn canceled_denied_and_incomplete_requests_are_charged_to_their_user() {
 
 #[tokio::test]
 async fn login_is_charged_to_a_known_user_and_an_unknown_name_is_not_stored() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     guard(&lone);
     log_in(&lone, "ada");
     for name in ["ada", "hunter2"] {
@@ -135,7 +135,7 @@ async fn login_is_charged_to_a_known_user_and_an_unknown_name_is_not_stored() {
 
 #[tokio::test]
 async fn user_sees_only_its_own_load_on_prefixes_that_it_may_read() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     guard(&lone);
     let root = log_in(&lone, "root");
     let ada = log_in(&lone, "ada");

@@ -15,7 +15,7 @@ mod openapi;
 mod provenance;
 mod quota;
 mod reserve;
-mod single_node;
+mod test_node;
 mod tls;
 mod watches;
 mod wire;

@@ -1,7 +1,7 @@
 //! Tests alarms, and snapshots from download to restore.
 
 use crate::auth::post;
-use crate::single_node::{SingleNode, until};
+use crate::test_node::{TestNode, until};
 use quorate_api::{client, etcdserverpb as pb};
 use quorate_node::config::{InitialMember, InitialState, Start};
 use quorate_node::embed::{Revision, Store};
@@ -11,18 +11,18 @@ use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
-fn refusal(lone: &SingleNode, path: &str) -> Value {
+fn refusal(lone: &TestNode, path: &str) -> Value {
     post(lone, "", path, &json!({"key": "YQ=="}))["error"].clone()
 }
 
-fn alarm(lone: &SingleNode, action: &str, kind: &str) -> Value {
+fn alarm(lone: &TestNode, action: &str, kind: &str) -> Value {
     let request = json!({"action": action, "memberID": 1, "alarm": kind});
     post(lone, "", "maintenance/alarm", &request)["alarms"].clone()
 }
 
 #[tokio::test]
 async fn nospace_alarm_rejects_writes_except_deletes_until_disarmed() {
-    let lone = SingleNode::configured(TempDir::new().unwrap(), |config| {
+    let lone = TestNode::configured(TempDir::new().unwrap(), |config| {
         (config.quota_alarm, config.hot.quota_backend_bytes) = (true, Some(1));
     });
     let lone = lone.await;
@@ -53,7 +53,7 @@ async fn nospace_alarm_rejects_writes_except_deletes_until_disarmed() {
 
 #[tokio::test]
 async fn corrupt_alarm_rejects_writes_and_allows_reads() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     alarm(&lone, "ACTIVATE", "CORRUPT");
     for path in [
         "kv/put",
@@ -77,7 +77,7 @@ async fn corrupt_alarm_rejects_writes_and_allows_reads() {
 
 #[tokio::test]
 async fn leases_delete_no_keys_until_a_corruption_alarm_is_disarmed() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     let [lease, later] = [(1, 4), (2, 6)].map(|(id, ttl)| json!({"ID": id, "TTL": ttl}));
     post(&lone, "", "lease/grant", &later);
     post(&lone, "", "lease/grant", &lease);
@@ -91,7 +91,7 @@ async fn leases_delete_no_keys_until_a_corruption_alarm_is_disarmed() {
     until("the lease expires", async || count().is_null()).await;
 }
 
-async fn save(lone: &SingleNode) -> PathBuf {
+async fn save(lone: &TestNode) -> PathBuf {
     let stream = client::maintenance(lone.channel.clone())
         .snapshot(pb::SnapshotRequest {})
         .await;
@@ -124,7 +124,7 @@ fn member(dir: &Path) -> NodeConfig {
 
 #[tokio::test]
 async fn a_restored_store_has_the_keys_a_higher_revision_and_no_alarm() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     lone.put("a", 1 << 20, 0).await;
     let revision = lone.put("b", 1 << 20, 0).await;
     alarm(&lone, "ACTIVATE", "NOSPACE");
@@ -160,7 +160,7 @@ async fn a_restored_store_has_the_keys_a_higher_revision_and_no_alarm() {
 
 #[tokio::test]
 async fn corrupt_snapshot_file_is_rejected_even_without_its_checksum() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     lone.put("a", 1000, 0).await;
     let file = save(&lone).await;
     let dir = TempDir::new().unwrap();
@@ -184,7 +184,7 @@ async fn corrupt_snapshot_file_is_rejected_even_without_its_checksum() {
 
 #[tokio::test]
 async fn h28_removing_a_member_clears_its_alarm() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     let learner = json!({"peerURLs": ["http://127.0.0.1:1"], "isLearner": true});
     let id = post(&lone, "", "cluster/member/add", &learner)["member"]["ID"].clone();
     post(
@@ -200,7 +200,7 @@ async fn h28_removing_a_member_clears_its_alarm() {
 
 #[tokio::test]
 async fn each_restore_gets_a_new_cluster_id_and_a_bumped_auth_revision() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     let file = save(&lone).await;
     let mut clusters = Vec::new();
     for dir in [(); 2].map(|()| TempDir::new().unwrap()) {
@@ -209,7 +209,7 @@ async fn each_restore_gets_a_new_cluster_id_and_a_bumped_auth_revision() {
             .unwrap()
             .restore(&member, 1000)
             .unwrap();
-        let restored = SingleNode::of(Node::start(member).unwrap(), dir).await;
+        let restored = TestNode::of(Node::start(member).unwrap(), dir).await;
         let status = post(&restored, "", "auth/status", &json!({}));
         assert_eq!(status["authRevision"], "1001");
         clusters.push(status["header"]["cluster_id"].clone());
@@ -222,7 +222,7 @@ async fn method_latency_is_recorded_only_with_extensive_metrics() {
     let timed = "grpc_server_handling_seconds_count{grpc_method=\"Put\",\
                  grpc_service=\"etcdserverpb.KV\",grpc_type=\"unary\"} 1";
     for extensive in [false, true] {
-        let lone = SingleNode::configured(TempDir::new().unwrap(), |config| {
+        let lone = TestNode::configured(TempDir::new().unwrap(), |config| {
             config.extensive_metrics = extensive;
         });
         let lone = lone.await;

@@ -1,10 +1,10 @@
 //! Checks that `docs/openapi.json` matches both the served document and the routes' behavior.
 
-use crate::single_node::SingleNode;
+use crate::test_node::TestNode;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-fn json(lone: &SingleNode, request: &str) -> Value {
+fn json(lone: &TestNode, request: &str) -> Value {
     let body = if request.starts_with("PUT") {
         r#"{"value":""}"#
     } else {
@@ -17,7 +17,7 @@ fn json(lone: &SingleNode, request: &str) -> Value {
 #[tokio::test]
 async fn openapi_file_matches_the_served_document() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/openapi.json");
-    let served = json(&SingleNode::new().await, "GET /openapi.json");
+    let served = json(&TestNode::new().await, "GET /openapi.json");
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
         std::fs::write(path, format!("{served:#}\n")).unwrap();
     }
@@ -27,7 +27,7 @@ async fn openapi_file_matches_the_served_document() {
 
 #[tokio::test]
 async fn routes_match_the_documented_parameters_and_fields() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     let document = json(&lone, "GET /openapi.json");
     for (method, path, query) in [
         ("PUT", "/key/{key}", "ttl=60"),
@@ -75,7 +75,7 @@ async fn routes_match_the_documented_parameters_and_fields() {
 
 #[tokio::test]
 async fn cors_allows_only_the_listed_origins() {
-    let lone = SingleNode::configured(tempfile::TempDir::new().unwrap(), |config| {
+    let lone = TestNode::configured(tempfile::TempDir::new().unwrap(), |config| {
         config.cors = vec!["https://app.example".to_owned()];
     });
     let lone = lone.await;

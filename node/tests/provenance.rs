@@ -1,6 +1,6 @@
 //! Tests that a full node records the time and author of each revision, through the embedding API.
 
-use crate::single_node;
+use crate::test_node;
 use quorate_base::env::Clock;
 use quorate_base::env::real::SystemClock;
 use quorate_node::NodeConfig;
@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 /// Makes a put as alice, and returns its entry in the key's history.
 async fn put_by_alice(config: NodeConfig) -> KeyChange {
-    let node = single_node::start_as(config).await;
+    let node = test_node::start_as(config).await;
     let client = node.client(alice());
     let put = Put {
         key: "a".into(),

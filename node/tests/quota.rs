@@ -3,7 +3,7 @@
 //! The space that deletes and compaction free is writable again without a restart or another
 //! command.
 
-use crate::single_node;
+use crate::test_node;
 use quorate_api::client;
 use quorate_api::etcdserverpb as pb;
 use quorate_node::Node;
@@ -26,7 +26,7 @@ async fn full_node(data: &TempDir) -> (Node, Client) {
         quota_backend_bytes: Some(QUOTA_BYTES),
         ..HotSettings::default()
     };
-    let node = single_node::start(data, hot).await;
+    let node = test_node::start(data, hot).await;
     let endpoint = Endpoint::from_shared(format!("http://{}", node.client_addrs()[0]));
     let channel = endpoint.expect("an address").connect().await;
     let mut client = client::kv(channel.expect("the node listens"));
@@ -76,7 +76,7 @@ async fn full_store_accepts_writes_again_after_a_compaction() {
 
 #[tokio::test]
 async fn compaction_at_a_range_deletion_frees_its_space() {
-    let lone = crate::single_node::SingleNode::new().await;
+    let lone = crate::test_node::TestNode::new().await;
     let revision = lone.put("a", 1 << 20, 0).await + 1;
     crate::watches::delete_all(&lone).await;
     let compact = pb::CompactionRequest {

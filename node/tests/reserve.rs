@@ -1,6 +1,6 @@
 //! Tests which requests a member still accepts when its quota or its memory is full.
 
-use crate::single_node::until;
+use crate::test_node::until;
 use futures_util::FutureExt;
 use quorate_kv::auth::{AuthOp, Permission};
 use quorate_kv::keyspace::{KeyspaceOp, Limits, Settings};

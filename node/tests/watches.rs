@@ -2,7 +2,7 @@
 //!
 //! The simulator covers faults, and `cargo xtask differential` covers the details of responses.
 
-use crate::single_node::{SingleNode, next, until};
+use crate::test_node::{TestNode, next, until};
 use futures_util::future::join_all;
 use pb::watch_request::RequestUnion;
 use quorate_api::{client, etcdserverpb as pb};
@@ -26,7 +26,7 @@ pub fn all_from(start_revision: i64) -> pb::WatchCreateRequest {
 
 impl Watching {
     /// Opens a watch stream on a new connection, and creates its first watcher.
-    pub async fn open(lone: &SingleNode, first: pb::WatchCreateRequest) -> Self {
+    pub async fn open(lone: &TestNode, first: pb::WatchCreateRequest) -> Self {
         let endpoint = Endpoint::from_shared(format!("http://{}", lone.node.client_addrs()[0]));
         let mut stub = client::watch(endpoint.expect("an address").connect_lazy());
         let (requests, sent) = channel(1);
@@ -67,7 +67,7 @@ impl Watching {
     }
 }
 
-pub async fn delete_all(lone: &SingleNode) {
+pub async fn delete_all(lone: &TestNode) {
     let all = pb::DeleteRangeRequest {
         key: "\0".into(),
         range_end: "\0".into(),
@@ -81,7 +81,7 @@ pub async fn delete_all(lone: &SingleNode) {
 
 #[tokio::test]
 async fn watch_id_cannot_be_reused_until_its_watcher_is_canceled() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     let one = || pb::WatchCreateRequest {
         watch_id: 1,
         ..all_from(0)
@@ -133,7 +133,7 @@ async fn watch_id_cannot_be_reused_until_its_watcher_is_canceled() {
 
 #[tokio::test]
 async fn g13_stalled_watcher_delays_no_other_and_misses_no_event() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     let mut slow = Watching::open(&lone, all_from(0)).await;
     let mut quick = Watching::open(&lone, all_from(0)).await;
     let mut all = Vec::new();
@@ -153,7 +153,7 @@ async fn g13_stalled_watcher_delays_no_other_and_misses_no_event() {
 #[tokio::test]
 async fn large_watcher_group_gets_batched_revisions_once_and_in_order() {
     const CROWD: usize = 300;
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     let keys: Vec<String> = (0..5000).map(|number| format!("{number:04}")).collect();
     for some in keys.chunks(500) {
         join_all(some.iter().map(|key| lone.put(key, 0, 0))).await;
@@ -183,7 +183,7 @@ async fn large_watcher_group_gets_batched_revisions_once_and_in_order() {
 
 #[tokio::test]
 async fn g03_large_response_is_fragmented_if_the_watcher_allows() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     join_all(["a", "b", "c"].map(|key| lone.put(key, 900 << 10, 0))).await;
     for (fragment, pieces) in [(true, &[(2, true), (1, false)][..]), (false, &[(3, false)])] {
         let mut watching = Watching::open(
@@ -203,7 +203,7 @@ async fn g03_large_response_is_fragmented_if_the_watcher_allows() {
 
 #[tokio::test]
 async fn g10_large_deletion_yields_every_key_after_compaction_and_restart() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     let keys: Vec<String> = (0..5000).map(|number| format!("{number:04}")).collect();
     for some in keys.chunks(500) {
         join_all(some.iter().map(|key| lone.put(key, 0, 0))).await;
@@ -238,7 +238,7 @@ async fn g10_large_deletion_yields_every_key_after_compaction_and_restart() {
 
 #[tokio::test]
 async fn range_stream_matches_range_in_growing_pages() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     join_all((0..100).map(async |number| lone.put(&format!("{number}"), 1, 0).await)).await;
     let mut kv = client::kv(lone.channel.clone());
     for (limit, sizes) in [(0, &[10, 20, 40, 30][..]), (30, &[10, 20]), (3, &[3])] {
@@ -265,7 +265,7 @@ async fn range_stream_matches_range_in_growing_pages() {
 
 #[tokio::test]
 async fn keys_only_range_stream_page_is_sorted_by_value() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     lone.put("a", 2, 0).await;
     lone.put("b", 1, 0).await;
     let request = pb::RangeRequest {
@@ -283,7 +283,7 @@ async fn keys_only_range_stream_page_is_sorted_by_value() {
 
 #[tokio::test]
 async fn http_api_supports_etag_compare_and_swap_and_watching_key_expiry() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     let put = |condition| {
         lone.http(
             &format!("PUT /key/a HTTP/1.0\r\n{condition}"),
@@ -329,7 +329,7 @@ async fn http_api_supports_etag_compare_and_swap_and_watching_key_expiry() {
 
 #[tokio::test]
 async fn batched_watch_response_stays_within_the_default_grpc_message_limit() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     let mut lagging = Watching::open(&lone, all_from(0)).await;
     for _ in 0..24 {
         lone.put("a", 1_000_000, 0).await;
@@ -346,7 +346,7 @@ async fn batched_watch_response_stays_within_the_default_grpc_message_limit() {
 
 #[tokio::test]
 async fn sse_watch_that_resumes_at_a_compacted_revision_gets_410_gone() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     join_all([0; 3].map(|bytes| lone.put("a", bytes, 0))).await;
     lone.http("POST /v3/kv/compaction HTTP/1.0", r#"{"revision":4}"#);
     let response = lone.http("GET /watch/a HTTP/1.0\r\nLast-Event-ID: 2", "");

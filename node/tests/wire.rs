@@ -1,6 +1,6 @@
 //! Tests connection-level features: WebSockets, pings and tracing spans.
 
-use crate::single_node::{SingleNode, until};
+use crate::test_node::{TestNode, until};
 use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
 use prost::Message as _;
@@ -15,7 +15,7 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 
 #[tokio::test]
 async fn websocket_watch_delivers_events_and_ends_when_the_socket_closes() {
-    let lone = SingleNode::new().await;
+    let lone = TestNode::new().await;
     let mut socket = TcpStream::connect(lone.node.client_addrs()[0])
         .await
         .unwrap();
@@ -49,7 +49,7 @@ async fn websocket_watch_delivers_events_and_ends_when_the_socket_closes() {
 
 #[tokio::test]
 async fn client_that_ignores_pings_is_disconnected() {
-    let lone = SingleNode::configured(TempDir::new().unwrap(), |config| {
+    let lone = TestNode::configured(TempDir::new().unwrap(), |config| {
         (config.ping_interval_ms, config.ping_timeout_ms) = (50, 2000);
     })
     .await;
@@ -78,7 +78,7 @@ async fn await_frame(socket: &mut TcpStream, kind: u8) -> std::io::Result<()> {
 
 #[tokio::test]
 async fn data_frames_after_many_rejected_requests_do_not_close_the_connection() {
-    let lone = SingleNode::configured(TempDir::new().unwrap(), |_| {}).await;
+    let lone = TestNode::configured(TempDir::new().unwrap(), |_| {}).await;
     let mut socket = TcpStream::connect(lone.node.client_addrs()[0])
         .await
         .unwrap();
@@ -115,7 +115,7 @@ async fn data_frames_after_many_rejected_requests_do_not_close_the_connection() 
 #[tokio::test]
 async fn sampled_call_exports_a_trace_span_that_omits_the_value() {
     let collector = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let lone = SingleNode::configured(TempDir::new().unwrap(), |config| {
+    let lone = TestNode::configured(TempDir::new().unwrap(), |config| {
         config.tracing = Some(Tracing {
             address: collector.local_addr().unwrap().to_string(),
             service_name: "store".to_owned(),

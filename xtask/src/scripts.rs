@@ -99,7 +99,7 @@ fn go_file(file: &str) -> Result<()> {
         .take_while(|it| it.starts_with(shell::root()));
     if inside.any(|it| it.join("go.mod").exists()) {
         // With the flag of the builds, it reuses their compiled dependencies.
-        return go::run(directory, &["vet", "-trimpath", "."]).map(drop);
+        return go::run(directory, &["vet", "-mod=readonly", "-trimpath", "."]).map(drop);
     }
     // `go vet` needs a module, so copy a standalone Go file into a temporary one.
     let module = shell::target().join("lint/go");

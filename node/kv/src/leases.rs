@@ -187,7 +187,7 @@ impl Leases {
             Some(lease) => self.leases.insert(id, lease),
             None => self.leases.remove(&id),
         };
-        let [old, new] = [before, lease].map(|lease| lease.map_or(0, |lease| lease.owner));
+        let [old, new] = [before, lease].map(|row| row.map_or(0, |held| held.owner));
         if old == new {
             return;
         }

@@ -2,7 +2,7 @@
 
 use super::Pool;
 use super::limits::as_shop;
-use crate::single_node::next;
+use crate::test_node::next;
 use futures_util::{StreamExt as _, stream};
 use quorate_api::{client, etcdserverpb as pb};
 use serde_json::{Value, json};

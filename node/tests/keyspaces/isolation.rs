@@ -2,7 +2,7 @@
 
 use super::{Pool, encoded};
 use crate::auth_matrix::over_http;
-use crate::single_node::next;
+use crate::test_node::next;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http_body_util::{BodyExt, Full};

@@ -1,7 +1,7 @@
 //! Tests that a keyspace's quota and rate limits stop its own clients and no others.
 
 use super::{Pool, encoded};
-use crate::single_node::SingleNode;
+use crate::test_node::TestNode;
 use futures_util::future::join_all;
 use quorate_api::{client, etcdserverpb as pb};
 use serde_json::json;
@@ -196,7 +196,7 @@ async fn nearly_full_cluster_rejects_writes_of_the_largest_keyspace_first() {
     let small = |config: &mut quorate_node::NodeConfig| {
         (config.quota_alarm, config.hot.quota_backend_bytes) = (true, Some(4 << 20))
     };
-    let pool = Pool::of(SingleNode::configured(data, small).await).await;
+    let pool = Pool::of(TestNode::configured(data, small).await).await;
     pool.save("shop", json!({"quota_bytes": 1 << 20}));
     for bytes in [100_000, 1000] {
         while pool.put(&pool.shop, "a", vec![0; bytes]).is_empty() {}

@@ -9,14 +9,14 @@ mod load;
 mod routes;
 
 use crate::auth::post;
-use crate::single_node::{SingleNode, until};
+use crate::test_node::{TestNode, until};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 /// A member with the keyspace `shop`, and the neighbor `shop0`.
 struct Pool {
-    lone: SingleNode,
+    lone: TestNode,
     root: String,
     shop: String,
     neighbor: String,
@@ -28,10 +28,10 @@ fn encoded(bytes: impl AsRef<[u8]>) -> String {
 
 impl Pool {
     async fn new() -> Self {
-        Self::of(SingleNode::new().await).await
+        Self::of(TestNode::new().await).await
     }
 
-    async fn of(lone: SingleNode) -> Self {
+    async fn of(lone: TestNode) -> Self {
         let mut pool = Self {
             lone,
             root: String::new(),

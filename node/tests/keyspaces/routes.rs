@@ -1,7 +1,7 @@
 //! Tests how one partition follows its routing table.
 
 use super::{Pool, encoded};
-use crate::single_node::{next, until};
+use crate::test_node::{next, until};
 use quorate_api::etcdserverpb::watch_request::RequestUnion;
 use quorate_api::routes::is_transient;
 use quorate_api::{client, etcdserverpb as pb};

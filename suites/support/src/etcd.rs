@@ -167,6 +167,7 @@ pub fn client(name: &str) -> Result<PathBuf> {
         let output = format!("-o={}", target.display());
         let args = [
             "build",
+            "-mod=readonly",
             "-buildvcs=false",
             "-trimpath",
             "-ldflags=-s -w",

@@ -95,7 +95,7 @@ impl Go {
             .output()
             .with_context(|| {
                 format!(
-                    "cannot start `{}`: etcd and Kubernetes are built from their Go modules. \
+                    "cannot start `{}`: etcd and its clients are built from their Go modules. \
                      Install Go (for instance `apt-get install golang-go`; an old one fetches \
                      {GO_RELEASE} automatically) and put it on the PATH",
                     self.program.display()

@@ -42,13 +42,13 @@ pub async fn start_as(config: NodeConfig) -> Node {
 }
 
 /// A node and a connection to it.
-pub struct SingleNode {
+pub struct TestNode {
     pub node: Node,
     pub channel: Channel,
     pub data: TempDir,
 }
 
-impl SingleNode {
+impl TestNode {
     pub async fn new() -> Self {
         Self::within(TempDir::new().expect("room for a directory")).await
     }
