@@ -57,8 +57,7 @@ enum Cli {
 
 #[derive(Subcommand)]
 enum KubeCommand {
-    /// Builds and caches the test cluster's binaries. This takes 8 minutes on two idle cores, and
-    /// up to 40 on busy ones.
+    /// Installs and caches the test cluster's binaries (needs Go and micromamba).
     Build,
     /// Checks whether this machine can run the test cluster, and reports what is missing.
     Able,
