@@ -168,7 +168,9 @@ fn history(world: &Arc<World>, etcd: Option<Arc<World>>) -> Result<Summary, Viol
     if kubernetes.is_none() {
         admin::start(world);
     }
-    let switching = etcd.map(|etcd| switch::start(world, &etcd));
+    if let Some(etcd) = &etcd {
+        switch::start(world, etcd);
+    }
     if world.options.has_auth {
         for machine in &world.machines {
             *machine.caller.lock() = permissions::caller("root");
@@ -190,8 +192,9 @@ fn history(world: &Arc<World>, etcd: Option<Arc<World>>) -> Result<Summary, Viol
     world.run_for(10 * world.options.ticks)?;
 
     world.enter(Stage::Healing);
-    if let Some(switching) = &switching {
-        switch::settle(world, switching)?;
+    if let Some(etcd) = &etcd {
+        etcd.enter(Stage::Healing);
+        switch::settle(world, etcd)?;
     }
     world.run_for(CALM_MS)?;
     world.enter(Stage::Quiet);

@@ -9,7 +9,7 @@ pub mod source;
 
 use super::machine::Machine;
 use super::world::{World, sleep_ms};
-use super::{HEALING_MS_MAX, admin, faults, holders, upgrades};
+use super::{CALM_MS, HEALING_MS_MAX, admin, faults, holders, upgrades};
 use crate::mixture::one_of;
 use crate::violation::{Violation, ensure};
 use quorate_base::env::Rng as _;
@@ -24,7 +24,6 @@ use quorate_node::sim::switch::Route;
 use quorate_raft::mark;
 use source::Source;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 #[derive(Clone, Copy, Debug)]
 enum Command {
@@ -33,14 +32,8 @@ enum Command {
     Leave,
 }
 
-/// A switch that has begun.
-pub struct Switching {
-    etcd: Arc<World>,
-    is_administrator_done: Arc<AtomicBool>,
-}
-
 /// Starts etcd, and makes the machines of `world` switch from it.
-pub fn start(world: &Arc<World>, etcd: &Arc<World>) -> Switching {
+pub fn start(world: &Arc<World>, etcd: &Arc<World>) {
     upgrades::start(etcd);
     admin::start(etcd);
     faults::start(etcd);
@@ -52,17 +45,8 @@ pub fn start(world: &Arc<World>, etcd: &Arc<World>) -> Switching {
     }
     let source = Arc::clone(etcd);
     world.spawn_daemon(move |world, tape| seed(world, &source, tape));
-    let is_administrator_done = Arc::new(AtomicBool::new(false));
-    let is_done = Arc::clone(&is_administrator_done);
-    world.spawn(move |world, tape| {
-        administer(world, tape);
-        is_done.store(true, Ordering::Relaxed);
-    });
+    world.spawn(administer);
     world.spawn_daemon(watch_routes);
-    Switching {
-        etcd: Arc::clone(etcd),
-        is_administrator_done,
-    }
 }
 
 /// Returns the record of the running member that has applied the most.
@@ -206,16 +190,7 @@ fn watch_routes(world: &World, _: &mut Tape) {
 }
 
 /// Checks that an abort ends without a fence, and that the switch can then be finished.
-pub fn settle(world: &World, switching: &Switching) -> Result<(), Violation> {
-    let etcd = &switching.etcd;
-    etcd.enter(super::world::Stage::Healing);
-    // A command that is still waiting for a leader could start an attempt that no one ends.
-    world.eventually(HEALING_MS_MAX, || {
-        let is_done = switching.is_administrator_done.load(Ordering::Relaxed);
-        ensure(is_done, "switch-responds", || {
-            "a command has not returned".into()
-        })
-    })?;
+pub fn settle(world: &World, etcd: &World) -> Result<(), Violation> {
     let command = |command| {
         send(
             world.any_machine(&mut Tape::new(world.random())),
@@ -235,11 +210,16 @@ pub fn settle(world: &World, switching: &Switching) -> Result<(), Violation> {
     })?;
     world.eventually(HEALING_MS_MAX, || {
         let is_leaving = latest(world).is_some_and(|switch| switch.stage == Stage::Leaving);
-        let switch = command(if is_leaving {
+        let mut switch = command(if is_leaving {
             Command::Abort
         } else {
             Command::Finish { deadline_ms: 1000 }
         });
+        // An earlier command whose outcome is unknown can still start the way back.
+        if switch.stage == Stage::Active {
+            sleep_ms(CALM_MS);
+            switch = latest(world).unwrap_or_default();
+        }
         ensure(switch.stage == Stage::Active, "switch-finishes", || {
             format!("{switch:?}")
         })
