@@ -6,7 +6,7 @@
 
 use super::backups::Store;
 use super::crash_states::Recording;
-use super::disk::Device;
+use super::disk;
 use super::network::SimNetwork;
 use super::observer::{FORK, Observer};
 use super::options::Options;
@@ -222,8 +222,7 @@ impl Machine {
         let config = &program.config;
         let metrics = Arc::new(Metrics::default());
         let clock: Arc<dyn Clock> = self.clock.clone();
-        let machine = Arc::clone(self);
-        let disk = Arc::new(Device { machine, process });
+        let disk = disk::attach(Arc::clone(self), process);
         let environment = Environment {
             disk: disk.clone(),
             clock: Arc::clone(&clock),

@@ -20,6 +20,7 @@
 //! not know who calls them, or what is stored or sent.
 
 mod bucket;
+pub mod hooked;
 pub mod locks;
 pub mod real;
 #[cfg(feature = "sim")]

@@ -10,7 +10,7 @@ use crate::driver::inbox::INBOX_MAX;
 use crate::driver::receiving::Receiving;
 use crate::driver::room::MessageBudget;
 use crate::driver::shared::Shared;
-use crate::driver::timed::TimedDisk;
+use crate::driver::timed::time_syncs;
 use crate::metrics::{Metrics, PeerMetrics};
 use crate::peer::{ForwardRefusal, HelloRefusal, PeerMessage};
 use crate::transport::{Beat, IncomingSnapshot, Sink, SnapshotOffer, SnapshotTurn, TransferError};
@@ -306,11 +306,7 @@ impl Sink for PeerSink {
         let storage = &self.metrics.storage;
         let disk = Arc::clone(&self.disk);
         let clock = Arc::clone(&shared.clock);
-        let disk = Arc::new(TimedDisk::new(
-            disk,
-            clock,
-            storage.snapshot_sync_seconds.clone(),
-        ));
+        let disk = time_syncs(disk, clock, storage.snapshot_sync_seconds.clone());
         let save_seconds = storage.snapshot_save_seconds.clone();
         let receiving = Receiving::begin(shared, disk, from, offer, turn, beat, save_seconds)?;
         Ok(Box::new(receiving))

@@ -4,7 +4,7 @@ use crate::core::{Core, CoreConfig, PROMOTE_LAG_MAX, TICKS_PER_HEARTBEAT};
 use crate::driver::addresses::check_addresses;
 use crate::driver::disk::DiskThread;
 use crate::driver::history::{History, leftovers};
-use crate::driver::timed::TimedDisk;
+use crate::driver::timed::time_syncs;
 use crate::driver::{Driver, Ended};
 use crate::lifecycle::Lifecycle;
 use crate::lifecycle::directory::Directory;
@@ -99,7 +99,7 @@ impl Lifecycle {
         let disk = Arc::clone(&self.env.disk);
         let clock = Arc::clone(&self.shared.clock);
         let times = self.metrics.storage.history_sync_seconds.clone();
-        Arc::new(TimedDisk::new(disk, clock, times))
+        time_syncs(disk, clock, times)
     }
 
     fn raft_config(&self, identity: &Identity, seed: u64) -> Config {

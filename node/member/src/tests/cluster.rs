@@ -3,12 +3,13 @@
 //! A test kills a member by dropping the value that runs it.
 
 use super::failover::Dialed;
-use super::gate::{Gate, GatedDisk};
+use super::gate::Gate;
 use super::*;
 use crate::config::{InitialMember, InitialState, NodeConfig, Start};
 use crate::metrics::Metrics;
 use crate::transport::{Dialer, PeerPort};
-use quorate_base::env::real::{RealNetwork, SystemClock, SystemRng};
+use quorate_base::env::hooked::HookedDisk;
+use quorate_base::env::real::{RealDisk, RealNetwork, SystemClock, SystemRng};
 use quorate_base::env::{Environment, Listener, Network};
 use quorate_kv::Applied;
 use quorate_support::wait;
@@ -640,7 +641,7 @@ impl Drop for TestCluster {
 
 fn doors(dir: &Path, gate: &Arc<Gate>) -> Environment {
     Environment {
-        disk: Arc::new(GatedDisk::new(dir, gate)),
+        disk: HookedDisk::wrap(Arc::new(RealDisk::new(dir)), Arc::clone(gate)),
         clock: Arc::new(SystemClock::new()),
         rng: Box::new(SystemRng::open().unwrap()),
     }

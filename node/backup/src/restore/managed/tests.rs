@@ -3,10 +3,10 @@
 use super::{Destination, Progress, Request, Restorer, Stage};
 use crate::plan::{Selector, Target};
 use crate::store::{Access, Location};
+use quorate_base::env::hooked::{HookedDisk, Hooks, Operation};
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::real::{RealDisk, SystemClock};
 use quorate_base::env::threads::spawn;
-use quorate_base::env::{Disk, File, OpenMode, Space};
 use quorate_kv::Import;
 use quorate_member::RESTORE_DIR;
 use quorate_member::metrics::Metrics;
@@ -14,58 +14,35 @@ use std::io;
 use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
-/// A disk that notes, at each removal, whether the state of a restorer is locked.
+/// Notes, at each removal of a file, whether the state of a restorer is locked.
+#[derive(Default)]
 struct Spy {
-    disk: RealDisk,
     restorer: Mutex<Weak<Restorer>>,
     was_locked: Mutex<Vec<bool>>,
 }
 
-impl Disk for Spy {
-    fn remove(&self, path: &str) -> io::Result<()> {
-        if let Some(restorer) = self.restorer.lock().upgrade() {
+impl Hooks for Spy {
+    fn around<T>(
+        &self,
+        operation: Operation<'_>,
+        _: &str,
+        run: impl FnOnce() -> io::Result<T>,
+    ) -> io::Result<T> {
+        if matches!(operation, Operation::Remove)
+            && let Some(restorer) = self.restorer.lock().upgrade()
+        {
             let (sender, progress) = mpsc::sync_channel(1);
             spawn("identity", move || drop(sender.send(restorer.progress())))?;
             let is_locked = progress.recv_timeout(Duration::from_secs(10)).is_err();
             self.was_locked.lock().push(is_locked);
         }
-        self.disk.remove(path)
-    }
-    fn open(&self, path: &str, mode: OpenMode) -> io::Result<Box<dyn File>> {
-        self.disk.open(path, mode)
-    }
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.disk.rename(from, to)
-    }
-    fn hard_link(&self, from: &str, to: &str) -> io::Result<()> {
-        self.disk.hard_link(from, to)
-    }
-    fn create_dir(&self, path: &str) -> io::Result<()> {
-        self.disk.create_dir(path)
-    }
-    fn remove_dir(&self, path: &str) -> io::Result<()> {
-        self.disk.remove_dir(path)
-    }
-    fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        self.disk.list(dir)
-    }
-    fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        self.disk.sync_dir(dir)
-    }
-    fn exists(&self, path: &str) -> io::Result<bool> {
-        self.disk.exists(path)
-    }
-    fn space(&self) -> io::Result<Space> {
-        self.disk.space()
-    }
-    fn display(&self, path: &str) -> String {
-        self.disk.display(path)
+        run()
     }
 }
 
 struct Node {
     restorer: Arc<Restorer>,
-    disk: Arc<Spy>,
+    spy: Arc<Spy>,
     dir: tempfile::TempDir,
 }
 
@@ -73,12 +50,9 @@ impl Node {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("file.db"), "a snapshot").unwrap();
-        let disk = Arc::new(Spy {
-            disk: RealDisk::new(dir.path()),
-            restorer: Mutex::default(),
-            was_locked: Mutex::default(),
-        });
-        let to = Destination::new(disk.clone(), RESTORE_DIR, 1);
+        let spy = Arc::<Spy>::default();
+        let disk = HookedDisk::wrap(Arc::new(RealDisk::new(dir.path())), Arc::clone(&spy));
+        let to = Destination::new(disk, RESTORE_DIR, 1);
         let import_no_keys = |_: &str, to: &Destination| {
             let mut import = Import::begin(Arc::clone(&to.disk), to.dir, to.options).unwrap();
             import.flush().map_err(|error| error.to_string())
@@ -86,11 +60,7 @@ impl Node {
         let clock = Arc::new(SystemClock::new());
         let metrics = Arc::new(Metrics::default());
         let restorer = Restorer::new(to, import_no_keys, clock, metrics);
-        Self {
-            restorer,
-            disk,
-            dir,
-        }
+        Self { restorer, spy, dir }
     }
 
     /// Requests the file, and returns the result of the first attempt.
@@ -144,9 +114,9 @@ fn restore_progress_is_readable_while_old_copies_are_deleted() {
     let restored = node.restore(Target::End, false).restored.unwrap();
     let old = node.dir.path().join("restore.old");
     std::fs::create_dir(&old).unwrap();
-    *node.disk.restorer.lock() = Arc::downgrade(&node.restorer);
+    *node.spy.restorer.lock() = Arc::downgrade(&node.restorer);
     let position = restored.point.position.to_string();
     node.restorer.take(&position).unwrap();
     assert!(!old.exists());
-    assert_eq!(*node.disk.was_locked.lock(), [false]);
+    assert_eq!(*node.spy.was_locked.lock(), [false]);
 }
