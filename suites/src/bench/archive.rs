@@ -124,7 +124,7 @@ fn loss(stage: &Stage) -> Result<Vec<String>> {
         &format!("--keys=1000 --rate={RATE} --for={time:?} put"),
     )?;
     let last = quorate(stage, &format!("put last x --endpoints={endpoints}"))?;
-    (0..3).for_each(|slot| cluster.kill(slot));
+    cluster.kill_all();
     let restored = quorate(stage, &format!("backup verify {}", archive.args))?;
     let [last, restored] = [&last["header"], &restored].map(|output| output["revision"].as_f64());
     let seconds = (last.context("no revision")? - restored.context("no revision")?) / RATE;

@@ -4,8 +4,8 @@
 use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use quorate_support::cluster::Cluster;
 use quorate_support::process::Process;
-use quorate_support::site::Site;
 use quorate_support::{go, http, packages, s3, shell, wait};
 use serde_json::{Value, json};
 use std::fs;
@@ -17,7 +17,7 @@ use std::time::Duration;
 const MOTO: &str = "5.2.7";
 const AZURITE: &str = "3.35.0";
 const MEMBER_PORT: u16 = 26_900;
-const SERVER_PORT: u16 = 26_910;
+const SERVER_PORT: u16 = 26_950;
 
 fn start_emulator(command: &mut Command) -> Result<Process> {
     let quiet = command
@@ -182,7 +182,7 @@ fn suite(program: &Path, dir: &Path, bucket: &Bucket<'_>) -> Result<()> {
         endpoint.unwrap_or_default()
     );
     let flags = format!("--backup-url={archive} --backup-interval=1s");
-    let mut site = Site::new(program, dir.to_owned(), MEMBER_PORT, 1, &flags)?;
+    let mut site = Cluster::site(program, dir, MEMBER_PORT, 1, &flags)?;
     let options = format!("--endpoints={} --timeout=1m", site.endpoints());
     let run = |line: &str| {
         let line = format!("{line} {options}");
@@ -219,7 +219,10 @@ fn suite(program: &Path, dir: &Path, bucket: &Bucket<'_>) -> Result<()> {
     );
 
     fs::remove_dir_all(site.data(0))?;
-    run(&format!("snapshot restore {archive} {}", site.identity(0)))?;
+    run(&format!(
+        "snapshot restore {archive} {}",
+        site.identity(0).join(" ")
+    ))?;
     site.start_all("")?;
     run("backup wait")?;
     run("backup status")?;

@@ -3,8 +3,8 @@
 use super::model::{Drill, pause};
 use super::{leaving, mistakes, standbys};
 use anyhow::{Context, Result, ensure};
+use quorate_support::cluster::Cluster;
 use quorate_support::shell;
-use quorate_support::site::Site;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -113,7 +113,7 @@ fn wrong_clock(drill: &mut Drill) -> Result<()> {
 }
 
 /// Writes to a cluster that clients do not use, backs it up, and stops it.
-pub fn run_briefly(drill: &mut Drill, site: &mut Site, flags: &str) -> Result<()> {
+pub fn run_briefly(drill: &mut Drill, site: &mut Cluster, flags: &str) -> Result<()> {
     site.start_all(flags)?;
     for _ in 0..=drill.random.below(8) {
         let line = format!("put other{} x", drill.number());
@@ -128,17 +128,17 @@ pub fn run_briefly(drill: &mut Drill, site: &mut Site, flags: &str) -> Result<()
 }
 
 /// Restores the production cluster's backup into a new cluster.
-fn restore(drill: &mut Drill, options: &str) -> Result<Site> {
+fn restore(drill: &mut Drill, options: &str) -> Result<Cluster> {
     let site = drill.site()?;
     let archive = drill.archive();
     drill.quorate(&format!(
         "snapshot restore {archive} {options} {}",
-        site.identity(0)
+        site.identity(0).join(" ")
     ))?;
     Ok(site)
 }
 
-pub fn take_over(drill: &mut Drill, site: Site) -> Result<()> {
+pub fn take_over(drill: &mut Drill, site: Cluster) -> Result<()> {
     drill.production = site;
     drill.production.start_all("")
 }
@@ -146,14 +146,7 @@ pub fn take_over(drill: &mut Drill, site: Site) -> Result<()> {
 /// The members lose their disks, stay down for eight days, and start empty with the same flags.
 fn wipe(drill: &mut Drill) -> Result<()> {
     drill.production.kill_all();
-    let old = &drill.production;
-    let mut empty = Site::new(
-        &drill.program,
-        old.dir.clone(),
-        old.port,
-        old.size(),
-        &old.flags,
-    )?;
+    let mut empty = drill.production.with_size(drill.production.size());
     (0..empty.size()).try_for_each(|member| fs::remove_dir_all(empty.data(member)))?;
     let bucket = text(&drill.dir.join("bucket"));
     let age = [
@@ -177,7 +170,7 @@ fn wipe(drill: &mut Drill) -> Result<()> {
 }
 
 /// Returns a new cluster whose data directory is a copy of the first production member's.
-fn cloned(drill: &mut Drill) -> Result<Site> {
+fn cloned(drill: &mut Drill) -> Result<Cluster> {
     let site = drill.site()?;
     drill.production.kill(0);
     copy(drill, &drill.production.data(0), &site.data(0))?;
@@ -193,7 +186,7 @@ fn clone(drill: &mut Drill) -> Result<()> {
     }
     drill.await_backup()?;
     // Start the cloned member with the peer URL of the member that it was copied from.
-    let peer = format!("http://127.0.0.1:{}", drill.production.port + 1);
+    let peer = drill.production.peer_url(0);
     let flags = format!("--initial-advertise-peer-urls={peer} --initial-cluster=m0={peer}");
     let forced = if is_forced { "--force-new-cluster" } else { "" };
     run_briefly(drill, &mut site, &format!("{flags} {forced}"))
@@ -203,8 +196,7 @@ fn force_new_cluster(drill: &mut Drill) -> Result<()> {
     // A linearizable read makes the survivor apply every write.
     drill.insist(&drill.production.endpoint(0), "list key")?;
     drill.production.kill_all();
-    let old = &drill.production;
-    drill.production = Site::new(&drill.program, old.dir.clone(), old.port, 1, &old.flags)?;
+    drill.production = drill.production.with_size(1);
     drill.production.start_all("--force-new-cluster")
 }
 

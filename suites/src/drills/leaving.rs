@@ -15,7 +15,7 @@ pub fn swap_binary(drill: &mut Drill) -> Result<()> {
     let flags = format!(
         "{} --listen-client-urls=http://{url} --advertise-client-urls=http://{url} \
          --listen-peer-urls={}",
-        site.identity(member),
+        site.identity(member).join(" "),
         site.peer_url(member)
     );
     drill.note(&format!("etcd {flags}"));
@@ -57,7 +57,7 @@ pub fn round_trip(drill: &mut Drill) -> Result<()> {
         members: 1,
         ..Layout::default()
     };
-    let mut etcd = Cluster::start_as(&server, &drill.dir.join("etcd"), site.port, "", layout)?;
+    let mut etcd = Cluster::start_as(&server, &drill.dir.join("etcd"), site.port(0), "", layout)?;
     etcd.restore_as(&server, &etcdctl, &[&file])?;
     let endpoint = etcd.endpoint(0);
     let key = format!("key{}", drill.number());

@@ -54,9 +54,9 @@ pub fn cut_off_save(drill: &mut Drill) -> Result<()> {
     drill.production.kill(0);
     drill.write()?;
     drill.insist(&all, "snapshot save saved.db")?;
-    let unknown_port = drill.site()?.port;
+    let unknown_port = drill.site()?.port(0);
     drill.note("# m0 is cut off");
-    drill.production.start(
+    drill.production.start_member(
         0,
         &format!("--listen-peer-urls=http://127.0.0.1:{unknown_port}"),
     )?;
@@ -84,7 +84,10 @@ pub fn restore_file(drill: &mut Drill, file: &str, attempts: usize) -> Result<()
     for _ in 0..attempts {
         drill.production.kill_all();
         let site = drill.site()?;
-        drill.quorate(&format!("snapshot restore {file} {}", site.identity(0)))?;
+        drill.quorate(&format!(
+            "snapshot restore {file} {}",
+            site.identity(0).join(" ")
+        ))?;
         drill.state = saved.clone();
         take_over(drill, site)?;
         drill.write()?;

@@ -4,13 +4,13 @@ use super::actions::ACTIONS;
 use super::standbys::Standby;
 use crate::compat::Generator;
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use quorate_support::site::{self, Site};
-use quorate_support::wait;
+use quorate_support::cluster::Cluster;
+use quorate_support::{shell, wait};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ pub struct Drill {
     pub dir: PathBuf,
     pub random: Generator,
     /// The cluster that clients use, with its data and the highest revision that they have seen.
-    pub production: Site,
+    pub production: Cluster,
     pub state: State,
     pub revision: u64,
     /// The name of the production cluster's history in the archive, as of the last `backup wait`.
@@ -49,10 +49,22 @@ pub struct Drill {
     /// Set once a timestamp may be wrong. From then on, a restore or read by time may be rejected.
     pub has_wrong_times: bool,
     /// A running `snapshot restore --follow`, and the cluster that it creates.
-    pub standby: Option<(Standby, Site)>,
+    pub standby: Option<(Standby, Cluster)>,
+    /// The number of sites after the first.
+    sites: u16,
     count: u16,
     actions: Vec<&'static str>,
     commands: Vec<String>,
+}
+
+/// Returns the first port of a drill's site. Only the site 0 has room for more than one member.
+pub fn site_port(number: u16) -> u16 {
+    // Drills in other processes should get other ports.
+    let base = 14_000 + (std::process::id() % 10) as u16 * 600;
+    match number {
+        0 => base,
+        _ => base + 20 * (number + 1),
+    }
 }
 
 impl Drill {
@@ -76,19 +88,14 @@ impl Drill {
             marks: Vec::new(),
             has_wrong_times: false,
             standby: None,
+            sites: 0,
             count: 0,
             actions: Vec::new(),
             commands: Vec::new(),
         })
     }
 
-    fn site_at(
-        program: &std::path::Path,
-        dir: &std::path::Path,
-        number: u16,
-        size: usize,
-    ) -> Result<Site> {
-        let port = 14_000 + (std::process::id() % 20) as u16 * 300 + number % 50 * 6;
+    fn site_at(program: &Path, dir: &Path, number: u16, size: usize) -> Result<Cluster> {
         let mut flags = format!(
             "--backup-url=file://{}/mount/archive --backup-interval=1s",
             dir.display()
@@ -96,19 +103,14 @@ impl Drill {
         if dir.join(KEY_FILE).exists() {
             flags += &format!(" --backup-key-file={}", dir.join(KEY_FILE).display());
         }
-        Site::new(
-            program,
-            dir.join(format!("site{number}")),
-            port,
-            size,
-            &flags,
-        )
+        let dir = dir.join(format!("site{number}"));
+        Cluster::site(program, &dir, site_port(number), size, &flags)
     }
 
     /// Returns a new one-member cluster that uses the production cluster's backup URL.
-    pub fn site(&mut self) -> Result<Site> {
-        let number = self.number();
-        Self::site_at(&self.program, &self.dir, number, 1)
+    pub fn site(&mut self) -> Result<Cluster> {
+        self.sites += 1;
+        Self::site_at(&self.program, &self.dir, self.sites, 1)
     }
 
     pub fn number(&mut self) -> u16 {
@@ -205,7 +207,7 @@ impl Drill {
     pub fn mark(&mut self) -> Result<()> {
         // Leave a margin: a member that distrusts its clock can be a few milliseconds off.
         pause(Duration::from_millis(50));
-        let time = site::now()?;
+        let time = shell::timestamp()?;
         let state = self.state.clone();
         self.note(&format!("# the time is {time}"));
         self.marks.push(Mark { time, state });

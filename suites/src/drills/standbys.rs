@@ -3,8 +3,8 @@
 use super::actions::{copy, entries, run_briefly, take_over};
 use super::model::{Drill, PATIENCE, State};
 use anyhow::{Context, Result, ensure};
+use quorate_support::cluster::Cluster;
 use quorate_support::process::Process;
-use quorate_support::site::Site;
 use quorate_support::{shell, wait};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -19,9 +19,12 @@ pub struct Standby {
 
 impl Standby {
     /// Follows `source` into the directory of `site`. Returns `None` if the command exits instead.
-    fn start(drill: &mut Drill, site: &Site, source: &str) -> Result<Option<Self>> {
+    fn start(drill: &mut Drill, site: &Cluster, source: &str) -> Result<Option<Self>> {
         let log = log_path(site);
-        let line = format!("snapshot restore {source} --follow {}", site.identity(0));
+        let line = format!(
+            "snapshot restore {source} --follow {}",
+            site.identity(0).join(" ")
+        );
         let mut command = drill.command(&line);
         command.stdin(Stdio::null()).stdout(Stdio::null());
         let child = command
@@ -62,8 +65,8 @@ impl Standby {
     }
 }
 
-fn log_path(site: &Site) -> PathBuf {
-    site.dir.join("standby.log")
+fn log_path(site: &Cluster) -> PathBuf {
+    site.dir().join("standby.log")
 }
 
 /// Starts a standby, or restarts the one that runs.
@@ -165,7 +168,7 @@ fn wrong_url(drill: &mut Drill) -> Result<String> {
 }
 
 /// Returns a stopped standby that has every write, including a new one, and its options.
-fn stopped_standby(drill: &mut Drill) -> Result<(Site, String)> {
+fn stopped_standby(drill: &mut Drill) -> Result<(Cluster, String)> {
     drill.write()?;
     drill.await_backup()?;
     let site = drill.site()?;
@@ -184,12 +187,12 @@ fn stopped_standby(drill: &mut Drill) -> Result<(Site, String)> {
 }
 
 /// Checks that a standby has resumed, and that a forced promotion gives every write.
-fn check_promotion(drill: &mut Drill, standby: Option<Standby>, mut site: Site) -> Result<()> {
+fn check_promotion(drill: &mut Drill, standby: Option<Standby>, mut site: Cluster) -> Result<()> {
     let log = shell::read(&log_path(&site))?;
     let standby = standby.with_context(|| format!("the standby does not resume: {log}"))?;
     standby.promote(true)?;
     // Keep this cluster out of the production cluster's archive.
-    site.start_all(&format!("--backup-url=file://{}/own", site.dir.display()))?;
+    site.start_all(&format!("--backup-url=file://{}/own", site.dir().display()))?;
     check_has_every_write(drill, &site.endpoints())
 }
 

@@ -8,14 +8,14 @@
 //! user that belongs to no tenant keeps its access throughout.
 
 use super::bulk;
-use super::model::{PATIENCE, pause};
+use super::model::{PATIENCE, pause, site_port};
 use crate::compat::Generator;
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use quorate_support::cluster::Cluster;
 use quorate_support::keyspaces::Admin;
-use quorate_support::site::{self, Site};
-use quorate_support::wait;
+use quorate_support::{shell, wait};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -61,7 +61,7 @@ pub struct TenantDrill {
     program: PathBuf,
     dir: PathBuf,
     pub random: Generator,
-    sites: [Site; 2],
+    sites: [Cluster; 2],
     tenants: [Tenant; 2],
     /// The earlier states of each of the two tenants, with their timestamps.
     marks: [Vec<(String, Tenant)>; 2],
@@ -75,7 +75,6 @@ pub struct TenantDrill {
 impl TenantDrill {
     pub fn new(program: &Path, dir: PathBuf, random: Generator) -> Result<Self> {
         let site = |number: u16| {
-            let port = 14_000 + (std::process::id() % 20) as u16 * 300 + number * 6;
             let archive = dir.join(format!("archive{number}"));
             std::fs::create_dir_all(&archive)?;
             let flags = format!(
@@ -83,7 +82,8 @@ impl TenantDrill {
                  --quota-backend-bytes={QUOTA_BYTES}",
                 archive.display()
             );
-            Site::new(program, dir.join(format!("site{number}")), port, 1, &flags)
+            let dir = dir.join(format!("site{number}"));
+            Cluster::site(program, &dir, site_port(number), 1, &flags)
         };
         Ok(Self {
             sites: [site(0)?, site(1)?],
@@ -272,7 +272,7 @@ impl TenantDrill {
         super::check_revision(std::mem::replace(&mut tenant.revision, revision), revision)?;
         tenant.keys.insert(key, revision);
         pause(Duration::from_millis(50));
-        self.marks[who].push((site::now()?, tenant.clone()));
+        self.marks[who].push((shell::timestamp()?, tenant.clone()));
         pause(Duration::from_millis(50));
         Ok(())
     }
@@ -392,7 +392,7 @@ impl TenantDrill {
             .stderr(Stdio::null())
             .spawn()?;
         pause(Duration::from_millis(self.random.below(MOVE_MS) as u64));
-        let time = site::now();
+        let time = shell::timestamp();
         pause(Duration::from_millis(self.random.below(MOVE_MS) as u64));
         drop(mover.kill().and_then(|()| mover.wait()));
         time
@@ -404,7 +404,7 @@ impl TenantDrill {
         self.await_backup(cluster)?;
         self.sites[cluster].kill_all();
         std::fs::remove_dir_all(self.sites[cluster].data(0))?;
-        let identity = self.sites[cluster].identity(0);
+        let identity = self.sites[cluster].identity(0).join(" ");
         self.quorate(&format!(
             "snapshot restore archive{cluster} --at={time} {identity}"
         ))?;

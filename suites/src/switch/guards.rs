@@ -106,7 +106,7 @@ fn stuck_abort(pair: &mut Pair<'_>) -> Result<()> {
 /// Without `--initial-cluster`, each restore is a cluster of its own, with the same IDs.
 fn separate_restores(pair: &mut Pair<'_>) -> Result<()> {
     pair.admin("switch finish")?;
-    (0..3).for_each(|slot| pair.etcd.kill(slot));
+    pair.etcd.kill_all();
     let file = pair.tools.path("final.db");
     retry(|| pair.admin(&format!("switch back {file}")))?;
     for slot in 0..3 {

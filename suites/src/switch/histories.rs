@@ -45,7 +45,7 @@ pub fn compare_one(tools: &Tools, source: &Server, has_gap: bool) -> Result<usiz
     output(tools.client(&passed, "history", 2))?;
     let mut oldest = 1;
     if has_gap {
-        (0..3).for_each(|slot| pair.ours.kill(slot));
+        pair.ours.kill_all();
         output(tools.client(&direct, "history", 3))?;
         oldest = tools.compact(&pair.etcd)?;
         output(tools.client(&direct, "history", 4))?;
@@ -74,7 +74,7 @@ pub fn compare_one(tools: &Tools, source: &Server, has_gap: bool) -> Result<usiz
         pair.admin("switch done").is_err(),
         "a running etcd was forgotten"
     );
-    (0..3).for_each(|slot| pair.etcd.kill(slot));
+    pair.etcd.kill_all();
     pair.admin("switch done")?;
 
     let ours = output(tools.client(&passed, "digest", oldest))?;

@@ -278,7 +278,7 @@ impl<'a> Pair<'a> {
 
     /// Replaces the old etcd with a new one that has Quorate's data, and passes the clients to it.
     pub fn switch_back(&mut self) -> Result<()> {
-        (0..3).for_each(|slot| self.etcd.kill(slot));
+        self.etcd.kill_all();
         let file = self.tools.path("final.db");
         retry(|| self.admin(&format!("switch back {file}")))?;
         self.etcd

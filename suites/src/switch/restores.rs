@@ -45,7 +45,7 @@ fn restore(tools: &Tools, cluster: &mut Cluster, kills: &[&str]) -> Result<()> {
     let before = output(tools.client(&cluster.endpoints(), "digest", revision))?;
     tools.control(cluster, &format!("snapshot save {file}"))?;
     tools.control(cluster, "put later lost")?;
-    (0..cluster.size()).for_each(|slot| cluster.kill(slot));
+    cluster.kill_all();
     for slot in 0..cluster.size() {
         std::fs::remove_dir_all(cluster.data(slot))?;
         let mut etcdutl = Command::new(&tools.etcdutl);

@@ -4,9 +4,9 @@
 
 use crate::process::Process;
 use crate::relay::{Link, Relay};
-use crate::{certificates, http, shell, wait};
+use crate::{certificates, http, shell, wait, wrappers};
 use anyhow::{Context, Result, bail, ensure};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
@@ -16,6 +16,8 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of members in a cluster.
 const SLOTS: usize = 5;
 const LOOPBACK: &str = "127.0.0.1";
+/// The library in a cluster's directory that shifts the wall clock of a member.
+const CLOCK_LIBRARY: &str = "clock.so";
 
 /// Which server to start.
 #[derive(Clone, Debug)]
@@ -75,7 +77,7 @@ impl Default for Layout {
     }
 }
 
-/// Running members. Dropping the value kills them and deletes their directory.
+/// Running members. Dropping the value kills them. Except for a site, it deletes their directory.
 pub struct Cluster {
     members: [Option<Process>; SLOTS],
     layout: Layout,
@@ -83,6 +85,8 @@ pub struct Cluster {
     server: Server,
     flags: String,
     dir: PathBuf,
+    /// Whether this is a [`Cluster::site`].
+    is_site: bool,
 }
 
 impl Cluster {
@@ -128,6 +132,7 @@ impl Cluster {
             server: server.clone(),
             flags: flags.to_owned(),
             dir: dir.to_path_buf(),
+            is_site: false,
         };
         // Another server on one of these ports would respond in place of ours.
         let slots = 0..SLOTS.min(size + 1);
@@ -143,6 +148,48 @@ impl Cluster {
         }
         std::fs::create_dir_all(dir)?;
         Ok(cluster)
+    }
+
+    /// Describes stopped Quorate members for a test of backups. Unlike other clusters, a site logs
+    /// at the default level, has [clocks](Self::shift_clock), and keeps its files when it is dropped.
+    pub fn site(
+        program: &Path,
+        dir: &Path,
+        base_port: u16,
+        members: usize,
+        flags: &str,
+    ) -> Result<Self> {
+        let server = Server::quorate(program.to_owned());
+        let flags = format!("--log-level=info {flags}");
+        let layout = Layout {
+            members,
+            ..Layout::default()
+        };
+        let mut site = Self::stopped(&server, dir, base_port, &flags, layout)?;
+        site.is_site = true;
+        wrappers::compile_clock(&dir.join(CLOCK_LIBRARY))?;
+        Ok(site)
+    }
+
+    /// Describes stopped members with the same files, ports and flags as the first of these.
+    pub fn with_size(&self, members: usize) -> Self {
+        Self {
+            members: Default::default(),
+            layout: Layout {
+                members,
+                ..self.layout.clone()
+            },
+            base_port: self.base_port,
+            server: self.server.clone(),
+            flags: self.flags.clone(),
+            dir: self.dir.clone(),
+            is_site: self.is_site,
+        }
+    }
+
+    /// Returns the directory that holds the members' data directories and logs.
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
     /// Returns the number of initial members.
@@ -247,7 +294,38 @@ impl Cluster {
             .args(self.server.more)
             .args(self.flags.split_whitespace())
             .args(flags);
+        if self.is_site {
+            command.env("LD_PRELOAD", self.dir.join(CLOCK_LIBRARY));
+            command.env("CLOCK_SHIFT", self.data(slot).with_extension("shift"));
+        }
         self.members[slot] = Some(Process::spawn_server(&mut command, &log)?);
+        Ok(())
+    }
+
+    /// Starts a member with more flags, separated by spaces, and waits until its port is open.
+    pub fn start_member(&mut self, slot: usize, flags: &str) -> Result<()> {
+        let flags = Vec::from_iter(flags.split_whitespace().map(str::to_owned));
+        self.spawn(slot, &flags)?;
+        let port = self.port(slot);
+        let is_open = || TcpStream::connect((LOOPBACK, port)).is_ok();
+        self.wait_until(slot, "open its port", Duration::from_mins(1), is_open)
+    }
+
+    /// Calls [`Self::start_member`] for each initial member that was killed or never started.
+    pub fn start_all(&mut self, flags: &str) -> Result<()> {
+        (0..self.size()).try_for_each(|slot| match self.members[slot] {
+            Some(_) => Ok(()),
+            None => self.start_member(slot, flags),
+        })
+    }
+
+    /// Sets how far the wall clock of a site's member is ahead, now and after a restart.
+    pub fn shift_clock(&self, slot: usize, seconds: i64) -> Result<()> {
+        ensure!(self.is_site, "only a site has clocks that can be shifted");
+        // The member must never read a half-written file.
+        let next = self.dir.join("shift");
+        std::fs::write(&next, seconds.to_string())?;
+        std::fs::rename(next, self.data(slot).with_extension("shift"))?;
         Ok(())
     }
 
@@ -314,6 +392,11 @@ impl Cluster {
         self.members[slot] = None;
     }
 
+    /// Kills every member that runs.
+    pub fn kill_all(&mut self) {
+        self.members = Default::default();
+    }
+
     /// Sends SIGTERM to a member, and waits until it has exited with any status.
     pub fn terminate(&mut self, slot: usize) -> Result<()> {
         shell::signal(self.pid(slot), "TERM")?;
@@ -360,7 +443,7 @@ impl Cluster {
 
     /// Replaces the data of all members with `TOOL snapshot restore ARGS`, and starts `server`.
     pub fn restore_as(&mut self, server: &Server, tool: &Path, args: &[&str]) -> Result<()> {
-        (0..self.size()).for_each(|slot| self.kill(slot));
+        self.kill_all();
         self.server = server.clone();
         for slot in 0..self.size() {
             std::fs::remove_dir_all(self.data(slot))?;
@@ -380,12 +463,24 @@ impl Cluster {
 
     /// Waits until one member is healthy.
     pub fn wait_for(&mut self, slot: usize, timeout: Duration) -> Result<()> {
+        let port = self.health_port(slot);
+        self.wait_until(slot, "be healthy", timeout, || http::is_ok(port, "/health"))
+    }
+
+    /// Waits for a member to reach a state, and fails with its log if it exits or times out.
+    fn wait_until(
+        &mut self,
+        slot: usize,
+        what: &str,
+        timeout: Duration,
+        is_done: impl Fn() -> bool,
+    ) -> Result<()> {
         let name = format!("{} m{slot}", self.server.name);
-        wait::try_until(&format!("{name} to be healthy"), timeout, || {
+        wait::try_until(&format!("{name} to {what}"), timeout, || {
             if let Some(status) = self.exit_status(slot) {
                 bail!("{name} exited with {status}");
             }
-            Ok(http::is_ok(self.health_port(slot), "/health"))
+            Ok(is_done())
         })
         .with_context(|| format!("the log of {name}:\n{}\n", self.log_tail(slot)))
     }
@@ -399,8 +494,10 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        (0..SLOTS).for_each(|slot| self.kill(slot));
-        let _ = std::fs::remove_dir_all(&self.dir);
+        self.kill_all();
+        if !self.is_site {
+            let _ = std::fs::remove_dir_all(&self.dir);
+        }
     }
 }
 

@@ -17,7 +17,6 @@ pub mod relay;
 pub mod releases;
 pub mod s3;
 pub mod shell;
-pub mod site;
 pub mod static_binary;
 pub mod transcript;
 pub mod wait;

@@ -182,6 +182,12 @@ pub fn read(path: &Path) -> Result<String> {
     std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
 }
 
+/// Returns the current time as an RFC 3339 timestamp with milliseconds.
+pub fn timestamp() -> Result<String> {
+    let printed = output("date", &["-u", "+%FT%T.%3NZ"])?;
+    Ok(printed.trim().to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

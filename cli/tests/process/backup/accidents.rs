@@ -3,32 +3,32 @@
 use super::super::harness::{copy, free_ports, wait_for};
 use super::Shell;
 use super::live::Standby;
-use quorate_support::site::Site;
+use quorate_support::cluster::Cluster;
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 
 /// Starts a cluster that backs up to `mount/archive`, and points the shell at it.
-pub(super) fn start(sh: &mut Shell, name: &str, size: usize, more: &str) -> Site {
+pub(super) fn start(sh: &mut Shell, name: &str, size: usize, more: &str) -> Cluster {
     let mut site = describe(sh, name, size);
     site.start_all(more).expect("it starts");
     sh.endpoints = site.endpoints();
     site
 }
 
-pub(super) fn describe(sh: &Shell, name: &str, size: usize) -> Site {
+pub(super) fn describe(sh: &Shell, name: &str, size: usize) -> Cluster {
     if fs::create_dir(sh.path("bucket")).is_ok() {
         symlink("bucket", sh.path("mount")).expect("the directory is ours");
     }
     let url = format!("file://{}", sh.path("mount/archive").display());
     let flags = format!("--backup-url={url} --backup-interval=1s");
     let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
-    Site::new(program, sh.path(name), free_ports(), size, &flags).expect("a C compiler")
+    Cluster::site(program, &sh.path(name), free_ports(), size, &flags).expect("a C compiler")
 }
 
-fn restore(sh: &mut Shell, name: &str, options: &str) -> Site {
-    let identity = describe(sh, name, 1).identity(0);
+fn restore(sh: &mut Shell, name: &str, options: &str) -> Cluster {
+    let identity = describe(sh, name, 1).identity(0).join(" ");
     sh.ok(&format!("snapshot restore {ARCHIVE} {options} {identity}"));
     start(sh, name, 1, "--initial-cluster-state=existing")
 }
@@ -139,7 +139,7 @@ fn cloned_clusters_writes_to_the_same_backup_are_not_restored_by_default() {
     copy(&site.data(0), &clone.data(0));
     site.start_all("").unwrap();
     sh.ok("backup wait");
-    let peer = format!("http://127.0.0.1:{}", site.port + 1);
+    let peer = site.peer_url(0);
     clone
         .start_all(&format!(
             "--initial-advertise-peer-urls={peer} --initial-cluster=m0={peer}"
@@ -233,7 +233,7 @@ fn member_whose_backup_url_differs_from_the_leaders_is_misconfigured() {
     site.kill(2);
     sh.ok("put a 2");
     let typo = format!("--backup-url=file://{}", sh.path("typo").display());
-    site.start(2, &typo).unwrap();
+    site.start_member(2, &typo).unwrap();
     sh.endpoints = site.endpoint(2);
     wait_for_health(&sh, "Misconfigured");
     sh.fails("backup status", "the same backup settings");

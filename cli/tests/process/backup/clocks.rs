@@ -3,7 +3,8 @@
 use super::super::harness::wait_for;
 use super::Shell;
 use super::accidents::{ARCHIVE, describe, put, start};
-use quorate_support::site;
+use quorate_support::cluster::Cluster;
+use quorate_support::shell;
 use std::fs;
 use std::os::unix::fs::symlink;
 
@@ -12,13 +13,13 @@ const YEAR_S: i64 = 31_536_000;
 /// Returns the current time, with a few milliseconds of waiting before and after it is read.
 fn moment() -> String {
     let tick = || {
-        let before = site::now().expect("date runs");
+        let before = shell::timestamp().expect("date runs");
         wait_for("the next millisecond", || {
-            site::now().is_ok_and(|it| it > before)
+            shell::timestamp().is_ok_and(|it| it > before)
         });
     };
     (0..3).for_each(|_| tick());
-    let now = site::now().expect("date runs");
+    let now = shell::timestamp().expect("date runs");
     (0..3).for_each(|_| tick());
     now
 }
@@ -70,7 +71,7 @@ fn writes_use_the_new_time_after_slow_clocks_are_corrected() {
     for size in [1, 3] {
         let mut sh = Shell::new();
         let mut site = start(&mut sh, "a", size, "");
-        let shift = |site: &site::Site, seconds| {
+        let shift = |site: &Cluster, seconds| {
             (0..size).for_each(|member| site.shift_clock(member, seconds).unwrap());
         };
         site.kill_all();
@@ -96,7 +97,7 @@ fn future_timestamp_blocks_reads_by_time_only_until_its_correction() {
     put(&sh, "a before");
     let before = moment();
     put(&sh, "a before-too");
-    let restart = |site: &mut site::Site, seconds| {
+    let restart = |site: &mut Cluster, seconds| {
         site.kill_all();
         (0..3).for_each(|member| site.shift_clock(member, seconds).unwrap());
         site.start_all("").unwrap();
@@ -122,7 +123,7 @@ fn future_timestamp_stays_untrusted_after_real_time_passes_it() {
     let mut sh = Shell::new();
     let mut site = start(&mut sh, "a", 3, "");
     put(&sh, "a before");
-    let shift = |site: &site::Site, seconds| {
+    let shift = |site: &Cluster, seconds| {
         (0..3).for_each(|member| site.shift_clock(member, seconds).unwrap());
         wait_for("the members to agree", || jumped_clocks(&sh) == 0);
     };
@@ -171,7 +172,7 @@ fn restore_by_time_omits_users_added_later_or_fails_at_feature_level_3() {
         sh.ok("user add late --no-password");
         symlink("bucket", sh.path("mount")).unwrap();
         wait_for("the upload", || sh.output("backup wait").status.success());
-        let identity = describe(&sh, "b", 1).identity(0);
+        let identity = describe(&sh, "b", 1).identity(0).join(" ");
         let line = format!("snapshot restore {ARCHIVE} --at {time} {identity}");
         match level {
             3 => sh.fails(&line, "have no timestamps"),
@@ -193,7 +194,7 @@ fn the_moment_before_the_removal_of_a_keyspace_can_be_restored() {
     let time = moment();
     root("keyspace remove shop --delete-keys");
     root("backup wait");
-    let identity = describe(&sh, "b", 1).identity(0);
+    let identity = describe(&sh, "b", 1).identity(0).join(" ");
     let line = format!("snapshot restore {ARCHIVE} --at {time} {identity}");
     assert_eq!(sh.json(&line)["keys"], 1);
 }

@@ -155,7 +155,7 @@ impl<'a> Store<'a> {
         };
         let timing = writes.during(|| backup("wait").map(drop))?;
         backup("status").context("the archive is not restorable")?;
-        (0..3).for_each(|slot| self.cluster.kill(slot));
+        self.cluster.kill_all();
         std::fs::remove_dir_all(archive)?;
         Ok(timing)
     }
