@@ -306,6 +306,15 @@ mod tests {
     }
 
     #[test]
+    fn member_that_has_met_no_peer_knows_of_others_from_its_seeds() {
+        let root = tempfile::tempdir().unwrap();
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()));
+        let seeds = ["http://a:1".to_owned()];
+        open(&disk, false).unwrap().begin(&seeds).unwrap();
+        assert!(open(&disk, true).unwrap().knows_others());
+    }
+
+    #[test]
     fn n9_missing_peer_list_is_accepted_only_before_joining_a_cluster() {
         let root = tempfile::tempdir().unwrap();
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()));

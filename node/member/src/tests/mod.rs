@@ -9,6 +9,7 @@ mod gate;
 mod heal;
 mod oversized;
 mod recover;
+mod rejoin;
 mod repair;
 mod resources;
 mod serving;
@@ -755,78 +756,6 @@ fn second_voter_is_promoted_once_it_has_caught_up() {
             .iter()
             .all(|member| !member.becomes_voter)
     );
-}
-
-#[test]
-fn removed_directory_rejoins_under_a_new_id_and_keeps_the_old_data() {
-    let mut cluster = TestCluster::bootstrapped();
-    for key in 0..20 {
-        cluster.put(0, &format!("key-{key}"), "x");
-    }
-    cluster.grow(1);
-    cluster.grow(2);
-    let leader = cluster.await_leader();
-    let old = cluster.id(2);
-    let view = cluster.membership(leader);
-    let leader = if leader == 2 { 0 } else { leader };
-    let remove = cluster.handle(leader);
-    cluster
-        .block_on(remove.member_remove(old, Some(view.index)))
-        .unwrap();
-    cluster.await_phase(2, Phase::Removed);
-    cluster.wait_for("the removed member to have ended", || {
-        cluster.handle(2).status().members.is_empty()
-    });
-    let leader = cluster.await_leader();
-    let view = cluster.membership(leader);
-    let add = MemberAdd {
-        id: Some(777),
-        peer_urls: cluster.peer_urls(2),
-        learner: true,
-        expected: Some(view.index),
-    };
-    cluster
-        .block_on(cluster.handle(leader).member_add(add))
-        .unwrap();
-    let join = |cluster: &TestCluster, member_id, displaces, uuid| {
-        let join = Join {
-            cluster_uuid: [uuid; 16],
-            member_id,
-            seeds: cluster.peer_urls(leader),
-            displaces,
-        };
-        cluster.block_on(cluster.handle(2).join(join))
-    };
-    let refused = join(&cluster, 777, None, 7).unwrap_err();
-    assert_eq!(refused, AdminError::Request(RequestError::Removed));
-    for (displaces, uuid) in [(Some(5), 7), (Some(old), 8)] {
-        let refused = join(&cluster, 777, displaces, uuid).unwrap_err();
-        assert!(
-            matches!(refused, AdminError::AlreadyJoined { .. }),
-            "{refused}"
-        );
-    }
-    let refused = join(&cluster, old, Some(old), 7).unwrap_err();
-    assert_eq!(refused, AdminError::MemberIdRemoved);
-    assert_eq!(cluster.handle(2).status().phase, Phase::Removed);
-    join(&cluster, 777, Some(old), 7).unwrap();
-    cluster.wait_for("the new member to have the data", || {
-        let status = cluster.handle(2).status();
-        status.member_id == 777 && status.leader != 0 && status.applied >= view.commit
-    });
-    let kept = cluster.path(2).join(format!("displaced-{old:016x}"));
-    for part in ["wal", "history", "identity"] {
-        assert!(
-            kept.join(part).exists(),
-            "{part} of the removed member is gone"
-        );
-    }
-    assert_eq!(cluster.handle(2).status().epoch, 1);
-    cluster.kill(2);
-    cluster.start(2);
-    cluster.wait_for("the new member after a restart", || {
-        cluster.id(2) == 777 && cluster.handle(2).status().leader != 0
-    });
 }
 
 #[test]

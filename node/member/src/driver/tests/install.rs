@@ -31,12 +31,10 @@ use quorate_base::incarnation::OwnIncarnation;
 use quorate_kv::{self as kv, Store};
 use quorate_raft::{
     Entry, EntryId, Envelope, HardState, LogIndex, MemberId, Message, Node, Payload, Persist,
-    PersistId, SnapshotMeta, SnapshotWanted, Term,
+    PersistId, SnapshotMeta, Term,
 };
 use quorate_storage::revision_log::{Flushed, Options, Snapshot, SnapshotReceiver};
 use quorate_storage::{PeersSeen, Wal, WalOptions};
-use quorate_support::wait;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -44,7 +42,7 @@ use tokio::sync::Notify;
 
 pub const TERM: u64 = 2;
 /// The last index that is applied and durable before the snapshot is installed.
-const OLD: u64 = 5;
+pub const OLD: u64 = 5;
 /// Where the log ends before the installation.
 const LOGGED: u64 = 10;
 /// The last index of the snapshot.
@@ -552,59 +550,6 @@ fn f10_entry_waits_for_a_damaged_value_and_is_then_applied_once() {
     assert_eq!(driver.core.applied().index.0, before + 1);
 }
 
-/// Directories of snapshots that are held for peers.
-fn snapshots(disk: &SimDisk) -> BTreeSet<String> {
-    let files = disk.files().into_iter();
-    let held = files.filter(|path| path.starts_with("history/snapshot-"));
-    held.filter_map(|path| path.split('/').nth(1).map(str::to_owned))
-        .collect()
-}
-
-#[test]
-fn unreachable_peer_is_retried_with_backoff_and_the_same_snapshot() {
-    let new = member();
-    let (disk, _) = follower(&new);
-    let mut driver = driver(&disk, &new);
-    let mut taken = BTreeSet::new();
-    let mut tries = 0;
-    for now_ms in (0..30_000).step_by(50) {
-        driver.core.set_now_us(now_ms * 1000);
-        driver.resume_transfers();
-        driver.send_snapshot(SnapshotWanted {
-            to: MemberId(77),
-            term: Term(TERM),
-            at_least: LogIndex(0),
-        });
-        let mut batch = Vec::new();
-        while driver.transfers.running() > 0 {
-            let inbox = &driver.shared.turns.inbox;
-            inbox.wait_and_drain(&mut batch, Duration::from_secs(1));
-            for event in batch.drain(..) {
-                if let Event::SnapshotSent { to, outcome } = event {
-                    assert_eq!(outcome, Err(()));
-                    driver.snapshot_sent(to, outcome);
-                    tries += 1;
-                }
-            }
-        }
-        taken.extend(snapshots(&disk));
-    }
-    assert_eq!(tries, 7);
-    assert_eq!(taken.len(), 1, "{taken:?}");
-    // The snapshot is deleted once no peer has needed it for a while.
-    for now_ms in [100_000, 200_000] {
-        driver.core.set_now_us(now_ms * 1000);
-        driver.resume_transfers();
-    }
-    let deleted = || snapshots(&disk).is_empty();
-    wait::until(
-        "the snapshots to be deleted",
-        Duration::from_secs(20),
-        deleted,
-    )
-    .unwrap();
-}
-
 #[test]
 fn a_snapshot_that_is_installed_already_is_confirmed_to_its_sender() {
     let new = member();
@@ -666,44 +611,6 @@ fn d05_snapshot_from_a_non_leader_is_rejected_and_changes_nothing() {
         assert_eq!(driver.core.store().digest(), digest);
         hear_leader(&mut driver);
     }
-}
-
-#[test]
-fn d05_deposed_leader_offers_its_snapshot_with_its_old_term() {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let ports = [1, listener.local_addr().unwrap().port(), 3];
-    let leader = member_at(ports, 0);
-    let behind = member_at(ports, 1);
-    let disk = follower(&behind).0;
-    let clock = Arc::new(SystemClock::new());
-    let receiver = driver_with(&disk, &behind, clock, vec![Box::new(listener)]);
-    let local = receiver.history.local.clone();
-    receiver.transport.identify(Some(local));
-    let mut sender = driver(&follower(&leader).0, &leader);
-    assert_eq!(sender.core.raft().term(), Term(TERM), "it follows by now");
-    let local = sender.history.local.clone();
-    sender.transport.identify(Some(local));
-    assert!(sender.set_peers().is_ok());
-    sender.send_snapshot(SnapshotWanted {
-        to: MemberId(behind.member_id),
-        term: Term(TERM - 1),
-        at_least: LogIndex(OLD),
-    });
-    let mut batch = Vec::new();
-    let offered = loop {
-        let inbox = &receiver.shared.turns.inbox;
-        inbox.wait_and_drain(&mut batch, Duration::from_secs(60));
-        assert!(!batch.is_empty(), "nothing has arrived");
-        let snapshot = batch.drain(..).find_map(|event| match event {
-            Event::SnapshotReceived(snapshot) => Some(snapshot),
-            _ => None,
-        });
-        if let Some(snapshot) = snapshot {
-            break snapshot;
-        }
-    };
-    assert_eq!(offered.term, Term(TERM - 1));
-    offered.done.send(LogIndex(0));
 }
 
 #[test]

@@ -97,6 +97,25 @@ fn c15_unknown_caller_is_admitted_once_a_known_member_lists_it() {
 }
 
 #[test]
+fn c15_seeds_are_queried_if_no_known_member_responds() {
+    let mut learner = wary(3);
+    let seed = wary(1);
+    let mut caller = wary(4);
+    let seeds = vec![seed.url()];
+    let local = learner.local(1, 3, 7, 3);
+    learner.transport.identify(Some(Local { seeds, ..local }));
+    let lost = Peer::start();
+    lost.transport.stop();
+    learner.dial(&lost, 2);
+    learner.recorder.state.lock().members = BTreeMap::from([(4, vec![caller.url()])]);
+    caller.dial(&learner, 3);
+    caller.send(3, &PeerMessage::Ping { sent_ns: 1 });
+    learner
+        .recorder
+        .wait_for("delivery", |seen| !seen.delivered.is_empty());
+}
+
+#[test]
 fn f14_partial_frame_holds_at_most_its_own_length_in_memory() {
     let mut bytes = Vec::new();
     put_frame(&mut bytes, |to| to.resize(40 << 20, 7));
