@@ -128,10 +128,9 @@ impl State {
     /// name form a chain, and a prefix of each chain survives.
     fn crash_names(&mut self, choices: &mut Choices) {
         let changes = std::mem::take(&mut self.changes);
-        let mut chains: Vec<(BTreeSet<String>, Vec<Change>)> = Vec::new();
-        for change in changes {
-            let names = change.names().into_iter().flatten().map(str::to_owned);
-            let mut names: BTreeSet<String> = names.collect();
+        let mut chains: Vec<(BTreeSet<&str>, Vec<usize>)> = Vec::new();
+        for (position, change) in changes.iter().enumerate() {
+            let mut names: BTreeSet<&str> = change.names().into_iter().flatten().collect();
             let mut members = Vec::new();
             for (own, old) in std::mem::take(&mut chains) {
                 if own.is_disjoint(&names) {
@@ -141,14 +140,17 @@ impl State {
                     members.extend(old);
                 }
             }
-            members.push(change);
+            members.push(position);
             chains.push((names, members));
         }
+        let mut surviving = BTreeSet::new();
         for (_, chain) in chains {
             let kept = choices.below(chain.len() as u64 + 1) as usize;
-            for change in &chain[..kept] {
-                change.carry_out(&mut self.durable_names);
-            }
+            surviving.extend(chain.into_iter().take(kept));
+        }
+        // Keep the original order, because a path can lead to another directory later.
+        for position in surviving {
+            changes[position].carry_out(&mut self.durable_names);
         }
         // A file is lost if its directory did not survive.
         let names = self.durable_names.clone();
@@ -165,8 +167,8 @@ mod tests {
     use super::*;
     use crate::env::{Disk, OpenMode};
 
-    #[test]
-    fn changes_in_a_removed_directory_do_not_affect_its_replacement() {
+    /// Returns a disk on which the directory `new` has replaced `old`, without a sync.
+    fn with_replaced_directory() -> SimDisk {
         let disk = SimDisk::new(1);
         for dir in ["old", "new"] {
             disk.create_dir(dir).unwrap();
@@ -176,10 +178,29 @@ mod tests {
             }
             disk.sync_dir(dir).unwrap();
         }
+        disk.sync_dir("").unwrap();
         disk.remove("old/shared").unwrap();
         disk.remove("old/old").unwrap();
         disk.remove_dir("old").unwrap();
         disk.rename("new", "old").unwrap();
+        disk
+    }
+
+    #[test]
+    fn files_of_a_removed_directory_do_not_return_in_its_replacement() {
+        let mut replaced = 0;
+        for crashed in with_replaced_directory().crash_states(100) {
+            if !crashed.exists("new").unwrap() {
+                assert_eq!(crashed.files(), ["old/new", "old/shared"]);
+                replaced += 1;
+            }
+        }
+        assert!(replaced > 0);
+    }
+
+    #[test]
+    fn changes_in_a_removed_directory_do_not_affect_its_replacement() {
+        let disk = with_replaced_directory();
         disk.sync_dir("").unwrap();
         for seed in 0..20 {
             let crashed = disk.fork(seed);
