@@ -14,6 +14,14 @@ use std::time::SystemTime;
 /// The patch files: bugs for the operator, and bugs for Raft and the log.
 const CHANGES: [&str; 2] = ["operator/injected-bugs.txt", "sim/injected-bugs.txt"];
 
+/// The packages whose tests can prove a bug. Building the tests of all others would take longer.
+const PROVING: [&str; 4] = [
+    "quorate-raft",
+    "quorate-storage",
+    "quorate-member",
+    "quorate-sim",
+];
+
 /// Selects the tests of the Raft search.
 const SEARCH: &str = "search::scenarios::";
 
@@ -154,14 +162,8 @@ pub fn prove_scenarios() -> Result<()> {
     let result_of = |test: &str, row: &str| -> Result<String> {
         let mut command = shell::command("cargo");
         command.current_dir(&copy).stderr(Stdio::inherit());
-        command.args([
-            "test",
-            "--quiet",
-            "--locked",
-            "--workspace",
-            "--tests",
-            test,
-        ]);
+        command.args(["test", "--quiet", "--locked", "--tests", test]);
+        command.args(PROVING.map(|package| format!("--package={package}")));
         command.env("CARGO_TARGET_DIR", &target);
         command.env(quorate_support::effort::EXHAUSTIVE, "1");
         let output = command.env("QUORATE_PLANTED", row).output();
