@@ -43,7 +43,9 @@ struct Outcome {
 }
 
 pub fn run(options: &Options) -> Result<()> {
-    checks::stage("tidy", tidy::run)?;
+    if !options.sweeps {
+        checks::stage("tidy", tidy::run)?;
+    }
     let mut suites = checks::stage("compile", compile)?;
     suites.sort_by(|one, other| one.name.cmp(&other.name));
     let sweeps = shell::read(&shell::root().join(SWEEPS))?;

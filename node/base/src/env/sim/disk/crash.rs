@@ -1,6 +1,6 @@
 //! Simulates a power loss: picks one possible disk state from the seed, or enumerates all of them.
 
-use super::{Change, Inode, SimDisk, State, sector_range};
+use super::{Inode, SimDisk, State, sector_range};
 use crate::env::Rng;
 use crate::env::resize_zeroed;
 use crate::env::sim::tape::Tape;
