@@ -128,11 +128,7 @@ impl Change {
                 names.insert(name.clone(), *node);
             }
             Self::Remove(name) => {
-                // A directory was empty when it was removed, even if that is not durable.
-                if names.remove(name) == Some(Node::Dir) {
-                    let inside = format!("{name}/");
-                    names.retain(|other, _| !other.starts_with(&inside));
-                }
+                names.remove(name);
             }
             Self::Rename(from, to) => {
                 // Renaming a directory also moves its contents.

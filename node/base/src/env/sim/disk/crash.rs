@@ -1,6 +1,6 @@
 //! Simulates a power loss: picks one possible disk state from the seed, or enumerates all of them.
 
-use super::{Inode, SimDisk, State, sector_range};
+use super::{Change, Inode, SimDisk, State, sector_range};
 use crate::env::Rng;
 use crate::env::resize_zeroed;
 use crate::env::sim::tape::Tape;
@@ -148,6 +148,14 @@ impl State {
             let kept = choices.below(chain.len() as u64 + 1) as usize;
             surviving.extend(chain.into_iter().take(kept));
         }
+        // A directory is empty when it is removed, so the earlier changes in it survive with that.
+        for (position, change) in changes.iter().enumerate().rev() {
+            if let Change::Remove(dir) = change
+                && surviving.contains(&position)
+            {
+                surviving.extend((0..position).filter(|earlier| changes[*earlier].is_in(dir)));
+            }
+        }
         // Keep the original order, because a path can lead to another directory later.
         for position in surviving {
             changes[position].carry_out(&mut self.durable_names);
@@ -207,6 +215,20 @@ mod tests {
             crashed.crash();
             assert_eq!(crashed.files(), ["old/new", "old/shared"]);
         }
+    }
+
+    #[test]
+    fn recreated_directory_keeps_files_that_were_synced_before_its_name() {
+        let disk = SimDisk::new(1);
+        disk.create_dir("dir").unwrap();
+        disk.sync_dir("").unwrap();
+        disk.remove_dir("dir").unwrap();
+        disk.create_dir("dir").unwrap();
+        disk.open("dir/file", OpenMode::CreateNew).unwrap();
+        disk.sync_dir("dir").unwrap();
+        disk.sync_dir("").unwrap();
+        disk.crash();
+        assert_eq!(disk.files(), ["dir/file"]);
     }
 
     #[test]
