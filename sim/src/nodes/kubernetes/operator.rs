@@ -26,6 +26,10 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::ServiceExt as _;
 
+/// An operator that requests this many immediate passes in a row is in a busy loop. Such a run would
+/// otherwise take many minutes to reach its timeout.
+const BUSY_PASSES_MAX: u32 = 300;
+
 pub fn run(kubernetes: &Kubernetes, tape: &mut Tape) {
     loop {
         let runtime = Builder::new_current_thread().build();
@@ -46,6 +50,7 @@ fn run_until_crash(kubernetes: &Kubernetes, runtime: &Runtime, tape: &mut Tape) 
             check_command(args, env).map_err(|error| error.message)
         })
     });
+    let mut busy_passes = 0;
     loop {
         let mut happens = |rate| world.has_faults() && tape.chance(rate);
         let rate = world.options.operator_faults;
@@ -68,6 +73,14 @@ fn run_until_crash(kubernetes: &Kubernetes, runtime: &Runtime, tape: &mut Tape) 
         if pass.failure.is_some() && world.has_faults() && rate > 0 && tape.chance(300) {
             return;
         }
+        busy_passes = match pass.requeue {
+            Requeue::Now => busy_passes + 1,
+            Requeue::Soon | Requeue::Refused | Requeue::Idle => 0,
+        };
+        let has_paused = busy_passes < BUSY_PASSES_MAX;
+        world.observer.ensure(has_paused, "operator-rests", || {
+            format!("the operator has run {busy_passes} passes without a pause")
+        });
         let pause_ms = match pass.requeue {
             Requeue::Now => 0,
             Requeue::Soon => 2_000,
