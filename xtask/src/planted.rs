@@ -14,16 +14,21 @@ use std::time::SystemTime;
 /// The patch files: bugs for the operator, and bugs for Raft and the log.
 const CHANGES: [&str; 2] = ["operator/injected-bugs.txt", "sim/injected-bugs.txt"];
 
-/// The packages whose tests can prove a bug. Building the tests of all others would take longer.
-const PROVING: [&str; 4] = [
-    "quorate-raft",
-    "quorate-storage",
-    "quorate-member",
-    "quorate-sim",
+/// Selects the packages whose tests can prove a bug. The tests of all others need not be built.
+const PROVING: &[&str] = &[
+    "--package=quorate-raft",
+    "--package=quorate-storage",
+    "--package=quorate-member",
+    "--package=quorate-operator",
+    "--package=quorate-sim",
 ];
 
-/// Selects the tests of the Raft search.
-const SEARCH: &str = "search::scenarios::";
+/// Selects the tests of the Raft search. They run once for each bug, so they are optimized.
+const SEARCH: &[&str] = &[
+    "--config=.cargo/simulator.toml",
+    "--package=quorate-raft",
+    "search::scenarios::",
+];
 
 /// One patch: the old lines of a file, and their replacement.
 #[derive(PartialEq, Eq, Debug)]
@@ -159,11 +164,15 @@ pub fn workspace() -> Result<PathBuf> {
 pub fn prove_scenarios() -> Result<()> {
     let copy = workspace()?;
     let target = shell::target().join("planted");
-    let result_of = |test: &str, row: &str| -> Result<String> {
+    let result_of = |selection: &[&str], row: &str| -> Result<String> {
         let mut command = shell::command("cargo");
-        command.current_dir(&copy).stderr(Stdio::inherit());
-        command.args(["test", "--quiet", "--locked", "--tests", test]);
-        command.args(PROVING.map(|package| format!("--package={package}")));
+        command.current_dir(&copy);
+        // With a bug, cargo reports a failure that is expected.
+        if row == "0" {
+            command.stderr(Stdio::inherit());
+        }
+        command.args(["test", "--quiet", "--locked", "--tests"]);
+        command.args(selection);
         command.env("CARGO_TARGET_DIR", &target);
         command.env(quorate_support::effort::EXHAUSTIVE, "1");
         let output = command.env("QUORATE_PLANTED", row).output();
@@ -180,7 +189,7 @@ pub fn prove_scenarios() -> Result<()> {
         for row in searched.unwrap_or_default().split_whitespace() {
             match result_of(SEARCH, row)?.contains("has a violation") {
                 true => println!("row {row}: found by the Raft search"),
-                false => missed.push(format!("row {row}: {SEARCH}")),
+                false => missed.push(format!("row {row}: the Raft search")),
             }
         }
         let named = line
@@ -188,8 +197,9 @@ pub fn prove_scenarios() -> Result<()> {
             .and_then(|line| line.strip_suffix('.'));
         if let Some((row, test)) = named.and_then(|line| line.split_once(" is found by the test "))
         {
-            let passes = result_of(test, "0")?.contains("ok. 1 passed");
-            if passes && result_of(test, row)?.contains("FAILED. 0 passed; 1 failed") {
+            let selection = [PROVING, &[test]].concat();
+            let passes = result_of(&selection, "0")?.contains("ok. 1 passed");
+            if passes && result_of(&selection, row)?.contains("FAILED. 0 passed; 1 failed") {
                 println!("row {row}: found by {test}");
             } else {
                 missed.push(format!("row {row}: {test}"));

@@ -223,6 +223,27 @@ impl Spans {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::tests::fixture::TestCore;
+
+    #[test]
+    fn w10_entries_are_released_only_once_the_durable_state_contains_them() {
+        let mut lone = TestCore::leading(64 << 20);
+        for _ in 0..3 {
+            drop(lone.propose(&vec![0; 600_000]));
+            lone.tick();
+        }
+        let unloaded = lone.core.raft.unloaded();
+        let synced = lone.core.store().log().synced().index;
+        assert!(synced < unloaded, "entries have left memory before a flush");
+        let released = lone.core.retention.released;
+        assert!(
+            released.up_to.max(released.sealed) <= synced,
+            "{released:?}"
+        );
+        lone.flush();
+        lone.tick();
+        assert_eq!(lone.core.retention.released.up_to, unloaded);
+    }
 
     #[test]
     fn small_spans_are_merged_and_dropped_oldest_first() {

@@ -267,6 +267,13 @@ mod tests {
     }
 
     #[test]
+    fn initial_member_has_the_others_as_its_seeds() {
+        let mut seeds = of("b", "http://h2:1", &list(), "t").seeds;
+        seeds.sort();
+        assert_eq!(seeds, ["http://h1:1", "http://h3:1"]);
+    }
+
+    #[test]
     fn different_token_or_member_list_yields_a_different_cluster() {
         let a = of("a", "http://h1:1", &list(), "t");
         assert_ne!(

@@ -66,7 +66,7 @@ pub(super) fn seal(
         }
     })?;
     // A trailer implies a complete footer, so sync the footer first. If a power loss kept only the
-    // trailer, a segment with all of its records intact would look damaged.
+    // trailer, version 0.2.0 would report an intact segment as damaged after a rollback.
     segment
         .file
         .sync()

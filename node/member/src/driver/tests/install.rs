@@ -8,7 +8,7 @@ use crate::core::Core;
 use crate::core::input::Input;
 use crate::core::tests::fixture::{core_config, entry, put, raft_config};
 use crate::driver::disk::DiskThread;
-use crate::driver::event::{Event, ReceivedSnapshot};
+use crate::driver::event::ReceivedSnapshot;
 use crate::driver::history::{HISTORY_DIR, History, leftovers};
 use crate::driver::shared::Shared;
 use crate::driver::sink::PeerSink;
