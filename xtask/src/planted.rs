@@ -5,11 +5,10 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use quorate_support::shell;
-use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::PathBuf;
 use std::process::Stdio;
-use std::time::SystemTime;
 
 /// The patch files: bugs for the operator, and bugs for Raft and the log.
 const CHANGES: [&str; 2] = ["operator/injected-bugs.txt", "sim/injected-bugs.txt"];
@@ -116,8 +115,8 @@ pub fn misfits() -> Result<Vec<String>> {
     Ok(in_this_tree()?.1)
 }
 
-/// Copies the workspace, applies all patches, and returns the copy's path. Unchanged files keep
-/// their modification times, so that cargo rebuilds only what has changed.
+/// Copies the workspace, applies all patches, and returns the copy's path. It writes only the files
+/// that differ from the last copy, so that cargo rebuilds only what has changed.
 ///
 /// # Errors
 /// A patch does not apply.
@@ -128,34 +127,28 @@ pub fn workspace() -> Result<PathBuf> {
     }
     let from = shell::root();
     let to = shell::target().join("faults");
-    if to.exists() {
-        fs::remove_dir_all(&to).with_context(|| format!("cannot remove {}", to.display()))?;
-    }
-    let mut changes_at = SystemTime::UNIX_EPOCH;
-    for path in CHANGES {
-        changes_at = changes_at.max(modified(&from.join(path))?);
-    }
+    let mut stale = BTreeSet::from_iter(shell::files(&to.to_string_lossy(), "")?);
     let listed = ["ls-files", "--cached", "--others", "--exclude-standard"];
     for name in shell::output("git", &listed)?.lines() {
         let source = from.join(name);
         let copy = to.join(name);
         // git still lists a deleted file until the deletion is committed.
-        let Ok(mut at) = modified(&source) else {
+        if !source.exists() {
             continue;
-        };
-        let parent = copy.parent().context("a file has a directory")?;
-        fs::create_dir_all(parent)?;
-        match changed.remove(name) {
-            Some(text) => {
-                at = at.max(changes_at);
-                fs::write(&copy, text)?;
-            }
-            None => {
-                fs::copy(&source, &copy)?;
-            }
         }
-        File::options().append(true).open(&copy)?.set_modified(at)?;
+        stale.remove(&copy);
+        let contents = match changed.remove(name) {
+            Some(text) => text.into_bytes(),
+            None => fs::read(&source)?,
+        };
+        if fs::read(&copy).is_ok_and(|old| old == contents) {
+            continue;
+        }
+        fs::create_dir_all(copy.parent().context("a file has a directory")?)?;
+        fs::write(&copy, contents)?;
+        fs::set_permissions(&copy, fs::metadata(&source)?.permissions())?;
     }
+    stale.iter().try_for_each(fs::remove_file)?;
     Ok(to)
 }
 
@@ -213,10 +206,6 @@ pub fn prove_scenarios() -> Result<()> {
         );
     }
     Ok(())
-}
-
-fn modified(path: &Path) -> Result<SystemTime> {
-    Ok(fs::metadata(path)?.modified()?)
 }
 
 #[cfg(test)]
