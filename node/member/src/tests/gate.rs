@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub(super) struct Gate {
     closed: Mutex<Option<&'static str>>,
     opened: Condvar,
+    has_blocked: AtomicBool,
     is_full: AtomicBool,
 }
 
@@ -19,6 +20,11 @@ impl Gate {
     /// Blocks every sync of a file whose path starts with `prefix`.
     pub(super) fn close(&self, prefix: &'static str) {
         *self.closed.lock() = Some(prefix);
+    }
+
+    /// Returns whether a sync has ever had to wait.
+    pub(super) fn has_blocked(&self) -> bool {
+        self.has_blocked.load(Ordering::Relaxed)
     }
 
     /// Unblocks all syncs.
@@ -43,6 +49,7 @@ impl Gate {
     fn pass(&self, path: &str) {
         let mut closed = self.closed.lock();
         while closed.is_some_and(|prefix| path.starts_with(prefix)) {
+            self.has_blocked.store(true, Ordering::Relaxed);
             self.opened.wait(&mut closed);
         }
     }

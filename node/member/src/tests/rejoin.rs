@@ -106,6 +106,8 @@ fn join_is_rejected_until_the_removed_members_hung_sync_has_ended() {
     cluster.put(2, "before", "x");
     let removed = cluster.id(2);
     cluster.gate(2).close("wal/");
+    cluster.put_and_forget(0, "hung");
+    cluster.wait_for("a sync to hang", || cluster.gate(2).has_blocked());
     cluster.wait_long_for("the removal", || {
         let view = cluster.handle(0).status().membership_index;
         // The call fails while the leader changes.

@@ -104,8 +104,8 @@ fn c15_seeds_are_queried_if_no_known_member_responds() {
     let seeds = vec![seed.url()];
     let local = learner.local(1, 3, 7, 3);
     learner.transport.identify(Some(Local { seeds, ..local }));
+    // A node without an identity rejects every query.
     let lost = Peer::start();
-    lost.transport.stop();
     learner.dial(&lost, 2);
     learner.recorder.state.lock().members = BTreeMap::from([(4, vec![caller.url()])]);
     caller.dial(&learner, 3);
