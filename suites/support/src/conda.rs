@@ -20,7 +20,12 @@ pub fn program(package: &str, version: &str, program: &str) -> Result<Option<Pat
 
 /// Installs packages into one directory of the cache, and returns that directory.
 pub fn environment(name: &str, packages: &[String]) -> Result<PathBuf> {
-    let prefix = go::cache()?.join(name);
+    let cache = go::cache()?;
+    std::fs::create_dir_all(&cache)?;
+    // Several checks can install at the same time, and they share micromamba's package cache.
+    let lock = std::fs::File::create(cache.join("conda.lock"))?;
+    lock.lock()?;
+    let prefix = cache.join(name);
     let target = format!("--prefix={}", prefix.display());
     let mut args = vec![
         "create",
