@@ -57,7 +57,7 @@ pub struct Drill {
     commands: Vec<String>,
 }
 
-/// Returns the first port of a drill's site. Only the site 0 has room for more than one member.
+/// Returns the first port of a drill's site. Only site 0 has ports for more than one member.
 pub fn site_port(number: u16) -> u16 {
     // Drills in other processes should get other ports.
     let base = 14_000 + (std::process::id() % 10) as u16 * 600;

@@ -151,7 +151,7 @@ impl Cluster {
     }
 
     /// Describes stopped Quorate members for a test of backups. Unlike other clusters, a site logs
-    /// at the default level, has [clocks](Self::shift_clock), and keeps its files when it is dropped.
+    /// at the default level, has [clocks](Self::shift_clock), and keeps its files after a drop.
     pub fn site(
         program: &Path,
         dir: &Path,
@@ -171,7 +171,7 @@ impl Cluster {
         Ok(site)
     }
 
-    /// Describes stopped members with the same files, ports and flags as the first of these.
+    /// Returns a stopped cluster of another size, with this cluster's directory, ports and flags.
     pub fn with_size(&self, members: usize) -> Self {
         Self {
             members: Default::default(),

@@ -24,7 +24,8 @@ pub(super) fn describe(sh: &Shell, name: &str, size: usize) -> Cluster {
     let url = format!("file://{}", sh.path("mount/archive").display());
     let flags = format!("--backup-url={url} --backup-interval=1s");
     let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
-    Cluster::site(program, &sh.path(name), free_ports(), size, &flags).expect("a C compiler")
+    Cluster::site(program, &sh.path(name), free_ports(), size, &flags)
+        .expect("free ports and a C compiler")
 }
 
 fn restore(sh: &mut Shell, name: &str, options: &str) -> Cluster {

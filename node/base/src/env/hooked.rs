@@ -30,7 +30,7 @@ pub enum Operation<'a> {
     },
     /// Sets the file's length.
     SetLen,
-    /// Syncs the file.
+    /// Syncs the file, with or without all of its metadata.
     Sync,
 }
 

@@ -14,7 +14,7 @@
 //!
 //! The production implementations are in [`real`], and those for tests and the simulator are in
 //! `sim`. The traits are passed as values. [`threads`] and [`locks`] are called directly, because
-//! an implementation cannot be passed to every lock.
+//! an implementation cannot be passed to every lock. [`hooked`] adds behavior to any disk.
 //!
 //! Client connections do not use these interfaces: `server` has its own sockets. The interfaces do
 //! not know who calls them, or what is stored or sent.

@@ -26,8 +26,8 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::ServiceExt as _;
 
-/// An operator that requests this many immediate passes in a row is in a busy loop. Such a run would
-/// otherwise take many minutes to reach its timeout.
+/// An operator that requests this many immediate passes in a row is in a busy loop. Such a run
+/// would otherwise take many minutes to reach its timeout.
 const BUSY_PASSES_MAX: u32 = 300;
 
 pub fn run(kubernetes: &Kubernetes, tape: &mut Tape) {
