@@ -164,6 +164,11 @@ impl Common {
         self.durable_hard_state == self.hard_state
     }
 
+    /// Returns whether we have campaigned in this term, and that vote is not durable yet.
+    pub fn awaits_own_vote(&self) -> bool {
+        self.hard_state.vote == Some(self.id()) && !self.hard_state_is_durable()
+    }
+
     pub fn durable_term(&self) -> Term {
         self.durable_hard_state.term
     }

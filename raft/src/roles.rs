@@ -204,6 +204,14 @@ impl Node {
                 self.become_follower(why, out);
                 Turn::Stay
             }
+            // A member with a stalled disk cannot win. If it kept raising its term, its rejections
+            // would end the pre-votes of the others (A25).
+            Turn::Ask(RoleChange::ElectionTimeout) if common.awaits_own_vote() => {
+                mark!("election: waits for the disk");
+                common.timer.restart();
+                common.set_leader(None, out);
+                Turn::Stay
+            }
             Turn::Ask(why) => {
                 mark!(
                     "election: ends undecided",
