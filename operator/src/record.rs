@@ -451,6 +451,17 @@ impl Record {
         voters.map(|(slot, last)| (*slot, last.member))
     }
 
+    /// Returns how many pods include every possible member, for use while no member responds. A new
+    /// member can be missing from the last published status, but its operation is always recorded.
+    pub fn last_bound(&self) -> Option<u32> {
+        let newcomer = self.operation.as_ref().and_then(Operation::newcomer);
+        // The directory is recorded just before the member is added.
+        let added = newcomer.filter(|newcomer| newcomer.directory.is_some());
+        let published = self.last_members.keys().copied();
+        let slots = published.chain(added.map(|newcomer| newcomer.slot));
+        slots.map(Slot::count).max()
+    }
+
     /// Returns the epoch in which new pods must start.
     pub fn epoch_due(&self) -> u64 {
         let recovering = self.recovery.as_ref().map(|recovery| recovery.new_epoch);

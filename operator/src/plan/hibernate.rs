@@ -30,8 +30,7 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
             facts.pod(*slot)
         ));
     }
-    let last = record.last_members.keys().map(|slot| slot.count());
-    let bound = facts.bound().or_else(|| last.chain(slots.count).max());
+    let bound = facts.bound().or(record.last_bound().max(slots.count));
     let size = match facts.membership {
         Some(_) => facts.voters.len(),
         None => record.last_voters().count(),

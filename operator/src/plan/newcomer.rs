@@ -36,8 +36,7 @@ pub(super) fn resume(facts: &Facts, arrival: &Arrival, verdicts: &mut Vec<Verdic
     let member = facts.member(newcomer.member);
     if member.is_some_and(|member| member.role == Role::Voter) {
         // The member is already a voter, so finish even if the spec no longer wants it.
-        return label(facts, newcomer.slot, Role::Voter)
-            .unwrap_or_else(|| end(arrival.operation, Outcome::Done));
+        return label(facts, newcomer.slot, Role::Voter).unwrap_or_else(|| finish(facts, arrival));
     }
     if arrival.abort.is_some() {
         return undo(facts, arrival, verdicts);
@@ -64,6 +63,16 @@ pub(super) fn resume(facts: &Facts, arrival: &Arrival, verdicts: &mut Vec<Verdic
         return join(facts, arrival, &node.state);
     }
     promote(facts, newcomer.member, verdicts)
+}
+
+/// Ends the operation once the status lists its member, so that the record never loses the ordinal.
+fn finish(facts: &Facts, arrival: &Arrival) -> Decision {
+    let slot = arrival.newcomer.slot;
+    if facts.observed.record.last_members.contains_key(&slot) {
+        return end(arrival.operation, Outcome::Done);
+    }
+    let message = format!("{} has become a voter.", facts.pod(slot));
+    Decision::Wait(note(arrival.reason, message))
 }
 
 pub(super) fn begin(facts: &Facts, slot: Slot) -> Newcomer {

@@ -35,8 +35,8 @@ fn next(facts: &Facts, due: &[String]) -> Option<Step> {
 
 /// Scales the StatefulSet up to include every member (H33, H60). Never scales it down.
 ///
-/// If no member responds, perhaps because all pods were stopped, the last published members
-/// determine the count. An extra pod is harmless, but a missing one costs a voter.
+/// If no member responds, perhaps because all pods were stopped, the record determines the
+/// count. An extra pod is harmless, but a missing one costs a voter.
 pub(super) fn raise_slots(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let asleep = facts
         .operation()
@@ -47,14 +47,7 @@ pub(super) fn raise_slots(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let Seen::Known(slots) = &facts.observed.slots else {
         return Decision::Pass;
     };
-    let last = facts
-        .observed
-        .record
-        .last_members
-        .keys()
-        .copied()
-        .map(Slot::count)
-        .max();
+    let last = facts.observed.record.last_bound();
     let needed = facts.bound().or(last).unwrap_or(1);
     if slots.count.is_some_and(|count| count >= needed) {
         return Decision::Pass;

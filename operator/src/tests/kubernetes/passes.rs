@@ -604,6 +604,29 @@ async fn h35_deleting_a_cluster_whose_statefulset_is_missing_removes_its_pods() 
     assert_eq!(names(&around, "kvclusters"), Vec::<String>::new());
 }
 
+#[tokio::test]
+async fn h33_pod_of_a_new_voter_returns_although_no_status_has_listed_it() {
+    for passes_after_promotion in 0..4 {
+        let around = Around::new().await;
+        let mut operator = serving(&around, 1).await;
+        let members = json!({"status": {"members": status(&around).members}});
+        edit(&around, &replicas(2));
+        let mut passes_left = passes_after_promotion + 1;
+        while passes_left > 0 {
+            operator.pass().await;
+            // Undo the pass's report, as if that write had failed.
+            edit(&around, &members);
+            passes_left -= usize::from(around.group().voters().len() == 2);
+        }
+        let one_pod = json!({"spec": {"replicas": 1}});
+        around.api.store().edited = true;
+        around.api.store().edit("statefulsets", "orders", &one_pod);
+        operator.converged().await;
+        assert_eq!(names(&around, "pods"), ["orders-0", "orders-1"]);
+        assert_eq!(condition(&around, "Available").0, "True");
+    }
+}
+
 pub(super) fn delete(around: &Around) {
     let mut store = around.api.store();
     let path = format!("{}/orders", collection("kvclusters"));
