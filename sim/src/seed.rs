@@ -44,8 +44,10 @@ impl Edition {
     pub const REPAIR_RUNS: Self = Self(13);
     /// Adds the live switch from etcd.
     pub const SWITCH: Self = Self(14);
+    /// Adds the faults and drills that reach the rarest marks.
+    pub const RARE_PATHS: Self = Self(15);
     /// The edition of a seed that names none.
-    pub const LATEST: Self = Self::SWITCH;
+    pub const LATEST: Self = Self::RARE_PATHS;
 }
 
 /// The input that determines every choice of a run.

@@ -257,7 +257,8 @@ impl Backups {
                 && folders[0] == name
                 && gap.contains(&name)
         });
-        let is_forced = is_harmed || options.traps || was_short || !is_established;
+        let is_forced =
+            is_harmed || options.traps || options.traps_log_reads || was_short || !is_established;
         ensure(is_forced, "gap-only-when-forced", || gap.clone())
     }
 

@@ -12,6 +12,7 @@ use crate::seed::Edition;
 use quorate_base::env::sim::{Fault as DiskFault, Tape};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -39,7 +40,7 @@ pub fn start(world: &Arc<World>) {
             let machine = &world.machines[number];
             on_machine(world, machine, machine.number == fragile, tape);
         });
-        if world.options.traps {
+        if world.options.traps || world.options.traps_log_reads {
             world.spawn(move |world, tape| traps::set(world, &world.machines[number], tape));
         }
     }
@@ -48,6 +49,9 @@ pub fn start(world: &Arc<World>) {
     }
     if world.options.flaps_ms > 0 {
         world.spawn(failover::flap);
+    }
+    if world.options.holds_ms > 0 {
+        world.spawn(hold_connections);
     }
     if world.options.blackouts_ms > 0 {
         world.spawn(blackouts);
@@ -250,6 +254,16 @@ fn on_network(world: &World, tape: &mut Tape) {
         }
     }
     network.heal();
+}
+
+fn hold_connections(world: &World, tape: &mut Tape) {
+    while world.pause(tape, world.options.holds_ms) {
+        world.summary.lock().faults += 1;
+        let ms = tape.between(300, 3000);
+        let note = || format!("network: some connections are held up for {ms} ms");
+        world.observer.note(note);
+        world.network.hold(Duration::from_millis(ms), tape);
+    }
 }
 
 /// Silences or resets all open connections, often while DNS is down or one link is slow.

@@ -14,7 +14,7 @@
 //! the store (`revisions`). So are the restores of `backups`.
 //!
 //! Some promises hold only in a healthy cluster. Drills check them after healing: `failover`,
-//! `availability`, `removal`, `fast_clocks`, `last_upload` and `no_space`.
+//! `availability`, `removal`, `fast_clocks`, `last_upload`, `no_space`, `rot` and `lost_segment`.
 
 mod admin;
 mod availability;
@@ -34,6 +34,7 @@ mod history;
 mod holders;
 mod kubernetes;
 mod last_upload;
+mod lost_segment;
 mod machine;
 mod moves;
 mod network;
@@ -211,7 +212,10 @@ fn run_drills(world: &Arc<World>, backups: Option<&Backups>) -> Result<(), Viola
         heal()?;
     }
     if world.options.has_availability_drill {
+        // This drill is short, and repeated elections are a likely cause of its failure.
+        world.observer.show_repeats();
         availability::drill(world)?;
+        world.observer.skip_repeats();
         heal()?;
     }
     if world.options.has_removal_drill {
@@ -236,6 +240,10 @@ fn run_drills(world: &Arc<World>, backups: Option<&Backups>) -> Result<(), Viola
     }
     if world.options.has_rot_drill {
         rot::drill(world)?;
+        heal()?;
+    }
+    if world.options.has_segment_drill {
+        lost_segment::drill(world)?;
         heal()?;
     }
     Ok(())

@@ -96,6 +96,10 @@ struct Sent {
     left: bool,
     /// Whether this end's machine lost power, and so has forgotten the connection.
     vanished: bool,
+    /// The earliest arrival time of the data that is sent next.
+    held_ns: u64,
+    /// Whether this end gives up the connection after a write that is held, but still arrives.
+    gives_up: bool,
     /// The silence after which this end gives up the connection.
     silence_ns_max: Option<u64>,
     has_timed_out: bool,
@@ -170,6 +174,20 @@ impl SimNetwork {
         let connections = self.state.lock().connections.clone();
         for connection in connections.iter().filter_map(Weak::upgrade) {
             connection.wires.lock().is_silent = true;
+        }
+    }
+
+    /// Delays the next data on some open connections, as lost packets do. Some senders time out, so
+    /// that their data arrives after that of their next connection.
+    pub fn hold(&self, duration: Duration, tape: &mut Tape) {
+        let connections = self.state.lock().connections.clone();
+        for connection in connections.iter().filter_map(Weak::upgrade) {
+            for sent in &mut connection.wires.lock().sent {
+                if tape.chance(200) {
+                    sent.held_ns = self.threads.now_ns() + nanos(duration);
+                    sent.gives_up = tape.chance(500);
+                }
+            }
         }
     }
 
@@ -430,11 +448,12 @@ impl End {
         let before_ns = sent.pieces.back().map_or(0, |(arrives_ns, _)| *arrives_ns);
         let to = self.connection.machines[1 - self.side];
         let piece = (
-            arrives_ns.max(before_ns) + self.network.transmission_ns(to, count),
+            arrives_ns.max(before_ns).max(sent.held_ns) + self.network.transmission_ns(to, count),
             self.network.carry(&bytes[..count]),
         );
         sent.pieces.push_back(piece);
         sent.bytes += count;
+        sent.has_timed_out |= sent.gives_up && arrives_ns < sent.held_ns;
         self.connection.wake.notify_all();
         Ok(Some(count))
     }

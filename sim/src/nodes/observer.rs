@@ -87,6 +87,11 @@ impl Observer {
         self.state.lock().noted = Some(BTreeSet::new());
     }
 
+    /// Undoes [`Self::skip_repeats`].
+    pub fn show_repeats(&self) {
+        self.state.lock().noted = None;
+    }
+
     /// Reports a violation unless a condition holds. The trace ends with the first one.
     pub fn ensure(&self, holds: bool, property: &'static str, what: impl FnOnce() -> String) {
         if !holds {

@@ -47,6 +47,8 @@ pub struct Options {
     pub cuts_ms: u64,
     /// The longest pause between two series of connection resets, in ms; 0 for none.
     pub flaps_ms: u64,
+    /// The longest pause before single connections are held up, in ms; 0 for never.
+    pub holds_ms: u64,
     /// Whether the healed cluster is tested with a broken link and a killed leader.
     pub has_drill: bool,
     /// The longest pause between two steps of a membership change, in ms; 0 for no changes.
@@ -65,6 +67,8 @@ pub struct Options {
     pub crash_states: bool,
     /// Whether disks fail, or lose power, during rare file operations.
     pub traps: bool,
+    /// Whether reads fail just after a file of the WAL is opened. This replaces the other traps.
+    pub traps_log_reads: bool,
     /// Whether one process after another is starved of CPU.
     pub starvation: bool,
     /// Whether clients ask the leader which members can stop without breaking the quorum.
@@ -97,6 +101,10 @@ pub struct Options {
     pub has_space_drill: bool,
     /// Whether every voter is damaged at the end of the run.
     pub has_rot_drill: bool,
+    /// Whether a running voter loses a sealed segment at the end of the run.
+    pub has_segment_drill: bool,
+    /// Whether a mover stops for good in the healed clusters. It needs moves.
+    pub has_abandon_drill: bool,
     /// Whether the cluster takes over from a second one in a live switch.
     pub has_switch: bool,
     /// The number of calls to that cluster, per thousand, that are delayed by up to seconds.
@@ -111,14 +119,18 @@ pub struct Options {
     pub upgrades_ms: u64,
     /// The members' `--rollback-window`, in ms.
     pub rollback_window_ms: u64,
-    /// Whether the operator manages the cluster. The next four fields apply only if it does.
+    /// Whether the operator manages the cluster. The next six fields apply only if it does.
     pub operator: bool,
     /// The rate, per thousand, at which the operator's effects fail or lose their response.
     pub operator_faults: u64,
+    /// The least rate, per thousand, at which the operator's changes or their responses are lost.
+    pub lost_changes: u64,
     /// The number of reconcile passes per thousand that read stale objects.
     pub stale_reads: u64,
     /// The longest pause before the user removes a label or deletes a pod, in ms; 0 for never.
     pub meddling_ms: u64,
+    /// Whether the user keeps scaling down by one member, and up again.
+    pub shrinks: bool,
     /// Whether all members but one are destroyed, and the quorum is recovered.
     pub disaster: bool,
     /// The maximum one-way network latency, in microseconds.
@@ -141,11 +153,15 @@ pub struct Options {
 
 const KINDS: &[Kind<Options>] = kinds! {
     "disaster": disaster = false;
+    "shrinks": shrinks = false;
     "meddling": meddling_ms = 0;
     "stale-reads": stale_reads = 0;
+    "lost-changes": lost_changes = 0;
     "operator-faults": operator_faults = 0;
     "operator": operator = false;
     "availability-drill": has_availability_drill = false;
+    "abandon-drill": has_abandon_drill = false;
+    "segment-drill": has_segment_drill = false;
     "rot-drill": has_rot_drill = false;
     "space-drill": has_space_drill = false;
     "dns": has_dns = false;
@@ -155,6 +171,7 @@ const KINDS: &[Kind<Options>] = kinds! {
     "plain-calls": has_plain_calls = false;
     "drill": has_drill = false;
     "flaps": flaps_ms = 0;
+    "holds": holds_ms = 0;
     "upgrades": upgrades_ms = 0;
     "bucket-outages": bucket_outages_ms = 0;
     "bucket-failures": bucket_failures = 0;
@@ -168,6 +185,7 @@ const KINDS: &[Kind<Options>] = kinds! {
     "stop-questions": stop_questions = false;
     "watchers": watchers = 0;
     "leases": holders = 0;
+    "log-reads": traps_log_reads = false;
     "traps": traps = false;
     "starvation": starvation = false;
     "data-loss": data_loss = 0;
@@ -201,6 +219,9 @@ const REPAIR_REMAINDER: u64 = 6;
 /// run.
 const SWITCH_EVERY: u64 = 20;
 const SWITCH_REMAINDER: u64 = 9;
+/// Some remainders of this number combine faults that rarely coincide otherwise. It has no factor in
+/// common with the other periods, so those seeds still have every workload.
+const COINCIDENCE_EVERY: u64 = 21;
 
 /// Returns one of `values` with probability `exists` / 1,000, and otherwise 0.
 fn maybe(tape: &mut Tape, exists: u64, values: &[u64]) -> u64 {
@@ -218,14 +239,23 @@ impl Options {
         self.meddling_ms = maybe(tape, 400, &[10_000, 30_000]);
         self.changes_ms = maybe(tape, 700, &[500, 3000]);
         self.disaster = self.voters >= 3 && tape.chance(250);
+        if self.edition >= Edition::RARE_PATHS {
+            self.lost_changes = maybe(tape, 700, &[200, 300]);
+            self.stale_reads = self.stale_reads.max(maybe(tape, 250, &[400]));
+            self.disaster |= self.voters >= 3 && tape.chance(200);
+            self.shrinks = self.voters >= 2 && !self.disaster && tape.chance(500);
+        }
     }
+
     /// Draws the options that depend on the basic ones.
     fn draw_rest(&mut self, tape: &mut Tape) {
         if self.operator {
             self.draw_operator(tape);
         }
-        if self.disaster {
-            (self.changes_ms, self.damage, self.data_loss) = (0, 0, 0);
+        if self.disaster || self.shrinks {
+            self.changes_ms = 0;
+            self.damage = 0;
+            self.data_loss = 0;
         }
         self.draw_additions(tape);
     }
@@ -278,12 +308,62 @@ impl Options {
         if self.edition >= Edition::ROT && !self.operator {
             self.has_rot_drill = !self.has_moves && self.voters >= 3 && tape.chance(500);
         }
+        if self.edition >= Edition::RARE_PATHS {
+            self.draw_rare_paths(tape);
+        }
         if self.edition >= Edition::REPAIR_RUNS && self.seed % REPAIR_EVERY == REPAIR_REMAINDER {
             self.draw_repair_run(tape);
         }
         if self.edition >= Edition::SWITCH && self.seed % SWITCH_EVERY == SWITCH_REMAINDER {
             self.draw_switch_run(tape);
         }
+    }
+
+    /// Chooses the options without which the release list would reach some marks too rarely.
+    fn draw_rare_paths(&mut self, tape: &mut Tape) {
+        self.holds_ms = maybe(tape, 250, &[1000, 5000]);
+        if self.has_moves {
+            self.has_abandon_drill = tape.chance(400);
+            self.compactions = self.compactions.max(maybe(tape, 400, &[1000]));
+        } else if !self.operator {
+            self.has_segment_drill = !self.has_rot_drill && self.voters >= 3 && tape.chance(200);
+            self.combine_faults();
+        }
+    }
+
+    /// Gives a few seeds a combination of faults, with rates at which they coincide.
+    fn combine_faults(&mut self) {
+        match self.seed % COINCIDENCE_EVERY {
+            // A wiped disk or an old copy needs peers that all know the member.
+            1 | 2 => {
+                self.data_loss = 60;
+                self.damage = 0;
+                self.changes_ms = 0;
+            }
+            // Few kinds of damage hit the end of a log.
+            3 => {
+                self.damage = 200;
+                self.calm_ms = 3000;
+            }
+            // A full disk ends the hold on segments that the archive lacks.
+            4 if self.has_backup => {
+                self.full_disks = 30;
+                self.bucket_outages_ms = 15_000;
+                self.compactions = 1000;
+                self.calm_ms = 8000;
+                self.value_bytes = 5000;
+            }
+            // A leader reads its log only for a follower that is far behind.
+            5 => {
+                self.traps_log_reads = true;
+                self.cuts_ms = 5000;
+                self.kept_entries = 5000;
+                self.value_bytes = 5000;
+                self.pause_ms = self.pause_ms.min(500);
+            }
+            _ => return,
+        }
+        self.voters = self.voters.max(3);
     }
 
     /// Drops what a switch rejects, and leaves enough calm for an attempt, which needs every
@@ -316,6 +396,7 @@ impl Options {
 
     fn drop_drills_and_damage(&mut self) {
         self.has_rot_drill = false;
+        self.has_segment_drill = false;
         self.has_drill = false;
         self.has_availability_drill = false;
         self.has_removal_drill = false;
@@ -329,6 +410,7 @@ impl Options {
         self.data_loss = 0;
         self.disk_errors = 0;
         self.traps = false;
+        self.traps_log_reads = false;
     }
 }
 
@@ -383,6 +465,7 @@ impl Mixture for Options {
             bucket_outages_ms: 0,
             has_levels: edition >= Edition::LEVELS && seed % 8 != 6,
             flaps_ms: 0,
+            holds_ms: 0,
             has_drill: false,
             has_plain_calls: false,
             has_removal_drill: false,
@@ -391,6 +474,8 @@ impl Mixture for Options {
             has_availability_drill: false,
             has_space_drill: false,
             has_rot_drill: false,
+            has_segment_drill: false,
+            has_abandon_drill: false,
             has_switch: false,
             late_calls: 0,
             has_dns: false,
@@ -400,11 +485,14 @@ impl Mixture for Options {
             watchers: 0,
             holders: 0,
             traps: false,
+            traps_log_reads: false,
             starvation: false,
             stop_questions: false,
             operator_faults: 0,
+            lost_changes: 0,
             stale_reads: 0,
             meddling_ms: 0,
+            shrinks: false,
             disaster: false,
             latency_us: one_of(tape, &[200, 2000, 20_000]),
             sync_us: one_of(tape, &[0, 1000, 10_000, 50_000]),

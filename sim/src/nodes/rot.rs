@@ -60,7 +60,8 @@ pub fn drill(world: &World) -> Result<(), Violation> {
     is_intact(world)
 }
 
-fn write(world: &World, machine: &Machine, padding: u64) -> Result<String, Violation> {
+/// Writes a new value through a member, and returns it once it is acknowledged.
+pub fn write(world: &World, machine: &Machine, padding: u64) -> Result<String, Violation> {
     let written = RefCell::new(String::new());
     world.eventually(RETRIES_MS_MAX, || {
         let value = format!("rot-{}+{padding}", world.calls.lock().len());
@@ -134,7 +135,7 @@ fn compare_values(machine: &Machine) {
 }
 
 /// Waits until every member has synced the same revision, and reads all of its values.
-fn is_intact(world: &World) -> Result<(), Violation> {
+pub fn is_intact(world: &World) -> Result<(), Violation> {
     world.eventually(RETRIES_MS_MAX, || {
         let members = world.members().into_iter();
         let states = Vec::from_iter(members.map(|(_, machine)| {

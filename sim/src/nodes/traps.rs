@@ -27,20 +27,36 @@ enum Effect {
     Stop(u64),
 }
 
+/// Fails a read of the next file of the WAL that is opened.
+const LOG_READ: Trap = Trap {
+    target: ".wal",
+    spared: 0,
+    effect: Effect::Error(Fault::ReadFails(0)),
+};
+
+fn draw(tape: &mut Tape) -> Trap {
+    let effect = match tape.below(6) {
+        0 => Effect::Error(Fault::SyncFails),
+        1 => Effect::Error(Fault::WriteFails),
+        2 => Effect::Error(Fault::ReadFails(tape.below(3))),
+        _ => Effect::Stop(tape.below(10)),
+    };
+    Trap {
+        target: one_of(tape, &TARGETS),
+        spared: tape.below(6),
+        effect,
+    }
+}
+
 /// Repeatedly arms a disk fault that triggers when the machine accesses a certain file.
 pub fn set(world: &World, machine: &Arc<Machine>, tape: &mut Tape) {
     while world.has_faults() {
-        let effect = match tape.below(6) {
-            0 => Effect::Error(Fault::SyncFails),
-            1 => Effect::Error(Fault::WriteFails),
-            2 => Effect::Error(Fault::ReadFails(tape.below(3))),
-            _ => Effect::Stop(tape.below(10)),
+        let trap = match world.options.traps_log_reads {
+            true => LOG_READ,
+            false => draw(tape),
         };
-        *machine.trap.lock() = Some(Trap {
-            target: one_of(tape, &TARGETS),
-            spared: tape.below(6),
-            effect,
-        });
+        let effect = trap.effect;
+        *machine.trap.lock() = Some(trap);
         let until_ms = world.now_ms() + 10_000;
         while machine.trap.lock().is_some() && world.now_ms() < until_ms && world.has_faults() {
             sleep_ms(POLL_MS);

@@ -170,7 +170,10 @@ fn deliver(
 ) -> Option<http::Response<Body>> {
     let is_read = ["Identity", "Membership"].map(|call| request.uri().path().ends_with(call));
     // Reads fail less often, because most calls are reads and a pass that cannot read does nothing.
-    let rate = world.options.operator_faults / if is_read.contains(&true) { 20 } else { 2 };
+    let rate = match is_read.contains(&true) {
+        true => world.options.operator_faults / 20,
+        false => (world.options.operator_faults / 2).max(world.options.lost_changes),
+    };
     let mut travel = || {
         sleep_ms(tape.between(0, world.options.latency_us / 1000));
         if !world.has_faults() || !tape.chance(rate) {

@@ -24,6 +24,9 @@ pub fn start(kubernetes: &Arc<Kubernetes>) {
     if options.changes_ms > 0 {
         spawn(change_spec);
     }
+    if options.shrinks {
+        spawn(shrink);
+    }
     if options.meddling_ms > 0 {
         spawn(meddle);
     }
@@ -39,6 +42,13 @@ impl Kubernetes {
             self.world.observer.note(line);
             self.api.store().edit(resource, name, change);
         }
+    }
+
+    fn scale(&self, replicas: u64) {
+        let change = json!({"spec": {"replicas": replicas}});
+        self.edit("kvclusters", CLUSTER, &change);
+        let mut state = self.state.lock();
+        state.replicas_min = state.replicas_min.min(replicas);
     }
 
     fn annotate(&self, request: &str, value: &str) {
@@ -82,9 +92,7 @@ fn change_spec(kubernetes: &Kubernetes, tape: &mut Tape) {
         match tape.below(8) {
             0..4 => {
                 let replicas = tape.between(if may_shrink { 1 } else { 3 }, options.voters + 2);
-                edit(json!({"replicas": replicas}));
-                let mut state = kubernetes.state.lock();
-                state.replicas_min = state.replicas_min.min(replicas);
+                kubernetes.scale(replicas);
             }
             4 => edit(json!({"storage": {"size": format!("{}Mi", 100_000 + world.now_ms())}})),
             5 if may_shrink && world.voters().len() >= 3 => {
@@ -93,6 +101,20 @@ fn change_spec(kubernetes: &Kubernetes, tape: &mut Tape) {
                 }
             }
             _ => kubernetes.annotate("restarted-at", &world.now_ms().to_string()),
+        }
+    }
+}
+
+/// Removes a member whenever the cluster has reached its size, and then adds one again.
+fn shrink(kubernetes: &Kubernetes, tape: &mut Tape) {
+    let world = &kubernetes.world;
+    let full = world.options.voters.min(3);
+    let mut replicas = full;
+    kubernetes.scale(replicas);
+    while world.pause(tape, 1000) {
+        if world.voters().len() as u64 == replicas {
+            replicas = if replicas == full { full - 1 } else { full };
+            kubernetes.scale(replicas);
         }
     }
 }

@@ -22,16 +22,25 @@ use quorate_operator::partitions::{Mover, Order, Outcome, Side, move_id, route_c
 use quorate_raft::mark;
 use std::sync::Arc;
 
+/// The documented times after which a stalled move is rolled back, plus five seconds.
+const THAW_MS_MAX: u64 = 15_000;
+const DISCARD_MS_MAX: u64 = 65_000;
+
 /// A connection to one cluster, authenticated as the root user.
 pub struct Link {
     world: Arc<World>,
     tape: Tape,
+    /// Selects the step of a move after which this connection fails for good.
+    is_last: fn(&Step) -> bool,
+    has_failed: bool,
 }
 
 pub fn links(worlds: &Pair) -> [Link; 2] {
     worlds.clone().map(|world| Link {
         tape: Tape::new(world.random()),
         world,
+        is_last: |_| false,
+        has_failed: false,
     })
 }
 
@@ -40,6 +49,9 @@ impl Link {
         &mut self,
         call: impl FnOnce(Client) -> F + Send + 'static,
     ) -> Result<T, ()> {
+        if self.has_failed {
+            return Err(());
+        }
         let machine = super::any_serving(&self.world, &mut self.tape).ok_or(())?;
         if !self.world.has_faults() || !self.tape.chance(self.world.options.operator_faults / 8) {
             return machine.ask(call).and_then(Result::ok).ok_or(());
@@ -132,6 +144,7 @@ impl Side for Link {
 
     async fn step(&mut self, request: pb::MoveRequest) -> Result<(), ()> {
         let is_activation = matches!(request.step, Some(Step::Activate(_) | Step::Serve(_)));
+        let is_last = request.step.as_ref().is_some_and(self.is_last);
         let is_after_freeze = matches!(request.step, Some(Step::Seal(_))) || is_activation;
         if is_after_freeze && self.world.has_faults() && self.tape.chance(100) {
             sleep_ms(self.tape.below(14_000));
@@ -141,6 +154,7 @@ impl Side for Link {
                 .await
                 .map(drop)
         })?;
+        self.has_failed = is_last;
         mark!("keyspace: a move is completed", is_activation);
         Ok(())
     }
@@ -253,6 +267,33 @@ pub fn settle(worlds: &Pair, name: &str) -> Result<(), Violation> {
     ensure(is_settled, "move-ends", || {
         let rows = links.map(|mut it| it.read(name));
         format!("the move of {name} does not end: {rows:?}")
+    })
+}
+
+/// Starts a move whose mover stops for good, and checks that the clusters roll it back unaided.
+pub fn abandon(worlds: &Pair, name: &str) -> Result<(), Violation> {
+    let mut mover = links(worlds);
+    let freezes = worlds[0].random().is_multiple_of(2);
+    for link in &mut mover {
+        link.is_last = match freezes {
+            true => |step| matches!(step, Step::Freeze(_)),
+            false => |step| matches!(step, Step::Prepare(_)),
+        };
+    }
+    relocate(&mut mover, name, Some(true), u64::MAX);
+    let (stage, timeout_ms) = match freezes {
+        true => (pb::Stage::Frozen, THAW_MS_MAX),
+        false => (pb::Stage::Filling, DISCARD_MS_MAX),
+    };
+    worlds[0].eventually(timeout_ms, || {
+        let listed = links(worlds).map(|mut link| link.read(name));
+        let has_left = |listed: &Option<pb::ListResponse>| {
+            let rows = listed.as_ref().map(|listed| &listed.keyspaces);
+            rows.is_some_and(|rows| rows.iter().all(|row| row.stage() != stage))
+        };
+        ensure(listed.iter().all(has_left), "move-rolls-back", || {
+            format!("{name} is still {stage:?} after its mover has stopped: {listed:?}")
+        })
     })
 }
 

@@ -58,8 +58,12 @@ pub fn history(worlds: &Pair) -> Result<Summary, Violation> {
         let writer = RefCell::new(writer.lock().take().expect("every writer has ended"));
         first.eventually(HEALING_MS_MAX, || writer.borrow_mut().finish(worlds))?;
     }
-    let (mut summary, second) = (*first.summary.lock(), *worlds[1].summary.lock());
-    summary.faults += second.faults;
+    if first.options.has_abandon_drill {
+        administrators::abandon(worlds, MOVED[0])?;
+        first.eventually(HEALING_MS_MAX, || administrators::settle(worlds, MOVED[0]))?;
+    }
+    let mut summary = *first.summary.lock();
+    summary.faults += worlds[1].summary.lock().faults;
     Ok(Summary {
         hash: first.threads.hash(),
         seconds: first.now_ms() / 1000,
