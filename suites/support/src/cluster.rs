@@ -85,8 +85,9 @@ pub struct Cluster {
     server: Server,
     flags: String,
     dir: PathBuf,
-    /// Whether this is a [`Cluster::site`].
-    is_site: bool,
+    /// Whether members start with a clock that can be shifted.
+    has_clocks: bool,
+    keeps_files: bool,
 }
 
 impl Cluster {
@@ -132,7 +133,8 @@ impl Cluster {
             server: server.clone(),
             flags: flags.to_owned(),
             dir: dir.to_path_buf(),
-            is_site: false,
+            has_clocks: false,
+            keeps_files: false,
         };
         // Another server on one of these ports would respond in place of ours.
         let slots = 0..SLOTS.min(size + 1);
@@ -166,8 +168,8 @@ impl Cluster {
             ..Layout::default()
         };
         let mut site = Self::stopped(&server, dir, base_port, &flags, layout)?;
-        site.is_site = true;
-        wrappers::compile_clock(&dir.join(CLOCK_LIBRARY))?;
+        site.keeps_files = true;
+        site.add_clocks()?;
         Ok(site)
     }
 
@@ -183,7 +185,8 @@ impl Cluster {
             server: self.server.clone(),
             flags: self.flags.clone(),
             dir: self.dir.clone(),
-            is_site: self.is_site,
+            has_clocks: self.has_clocks,
+            keeps_files: self.keeps_files,
         }
     }
 
@@ -294,7 +297,7 @@ impl Cluster {
             .args(self.server.more)
             .args(self.flags.split_whitespace())
             .args(flags);
-        if self.is_site {
+        if self.has_clocks {
             command.env("LD_PRELOAD", self.dir.join(CLOCK_LIBRARY));
             command.env("CLOCK_SHIFT", self.data(slot).with_extension("shift"));
         }
@@ -319,9 +322,17 @@ impl Cluster {
         })
     }
 
-    /// Sets how far the wall clock of a site's member is ahead, now and after a restart.
+    /// Gives each member a clock for [`Self::shift_clock`], from its next start on.
+    pub fn add_clocks(&mut self) -> Result<()> {
+        let library = self.dir.join(CLOCK_LIBRARY);
+        wrappers::compile("clock.c", &["-shared", "-fPIC"], &library)?;
+        self.has_clocks = true;
+        Ok(())
+    }
+
+    /// Sets how far a member's wall clock is ahead, now and after a restart.
     pub fn shift_clock(&self, slot: usize, seconds: i64) -> Result<()> {
-        ensure!(self.is_site, "only a site has clocks that can be shifted");
+        ensure!(self.has_clocks, "call add_clocks before shift_clock");
         // The member must never read a half-written file.
         let next = self.dir.join("shift");
         std::fs::write(&next, seconds.to_string())?;
@@ -495,7 +506,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         self.kill_all();
-        if !self.is_site {
+        if !self.keeps_files {
             let _ = std::fs::remove_dir_all(&self.dir);
         }
     }

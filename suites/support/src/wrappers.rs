@@ -1,5 +1,5 @@
-//! Creates programs that start a server with a slow disk, a small volume, a wrong clock, another
-//! number of cores or its own group.
+//! Creates programs that start a server with a slow disk, a small volume, another number of cores
+//! or its own group.
 
 use crate::cluster::Server;
 use crate::shell;
@@ -32,14 +32,6 @@ pub fn on_a_volume(server: &Server, data: &Path) -> Result<Server> {
     prefixed(server, &prefix, data.with_extension("on-a-volume"))
 }
 
-/// Puts the wall clock ahead by the seconds in the file `shift`.
-pub fn with_clock(server: &Server, shift: &Path) -> Result<Server> {
-    let library = shift.with_extension("so");
-    compile_clock(&library)?;
-    let prefix = format!("env LD_PRELOAD={library:?} CLOCK_SHIFT={shift:?}");
-    prefixed(server, &prefix, shift.with_extension("sh"))
-}
-
 /// Lets a dynamically linked server see this many cores. It still runs on the real ones.
 pub fn with_cores(server: &Server, dir: &Path, cores: u32) -> Result<Server> {
     let library = dir.join(CORES_LIBRARY);
@@ -57,11 +49,8 @@ pub fn in_own_group(server: &Server, dir: &Path, first_group: usize) -> Result<S
     prefixed(server, &prefix, dir.join("in-own-group"))
 }
 
-pub(crate) fn compile_clock(library: &Path) -> Result<()> {
-    compile("clock.c", &["-shared", "-fPIC"], library)
-}
-
-fn compile(source: &str, flags: &[&str], output: &Path) -> Result<()> {
+/// Compiles a C file of this directory.
+pub(crate) fn compile(source: &str, flags: &[&str], output: &Path) -> Result<()> {
     output.parent().map(fs::create_dir_all).transpose()?;
     let source = shell::root().join("suites/support/src").join(source);
     let paths = ["-o", &output.to_string_lossy(), &source.to_string_lossy()];

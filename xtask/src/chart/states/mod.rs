@@ -261,10 +261,8 @@ fn stalled(mut setup: Setup<'_>, slots: &[usize]) -> Result<()> {
 
 fn clock_skew(setup: Setup<'_>) -> Result<()> {
     let mut world = setup.start()?.loaded();
-    let shift = world.setup.dir.join("shift");
-    let shifted = wrappers::with_clock(&world.setup.server, &shift)?;
-    fs::write(shift, "3600")?;
-    world.cluster.set_program(&shifted.program);
+    world.cluster.add_clocks()?;
+    world.cluster.shift_clock(2, 3600)?;
     world.cluster.restart(2)?;
     world.check()
 }
