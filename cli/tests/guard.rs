@@ -1,12 +1,13 @@
 //! Runs the binary under test, isolated from the caller's environment variables.
 
+use crate::binary;
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 /// Returns a command for the binary under test, without the `QUORATE_*` and `ETCD_*` variables.
 pub fn quorate() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let mut command = Command::new(binary());
     for (name, _) in std::env::vars_os() {
         let name_text = name.to_string_lossy().into_owned();
         if name_text.starts_with("QUORATE_") || name_text.starts_with("ETCD_") {

@@ -94,8 +94,13 @@ const PARTS: &[Part] = &[
     },
     Part {
         name: "processes",
-        about: "Runs 20 rounds of the tests with real processes",
-        commands: &["QUORATE_TEST_ROUNDS=20 cargo test --release --locked --package quorate"],
+        about: "Runs 20 rounds of the tests with real processes, on the release binary",
+        // `cargo test --release` would optimize every crate twice, because tests must unwind.
+        commands: &[
+            "cargo build --release --locked --package quorate",
+            r#"QUORATE_BIN="$TARGET/release/quorate" QUORATE_TEST_ROUNDS=20 \
+            cargo test --locked --package quorate --test main"#,
+        ],
     },
     Part {
         name: "etcd",

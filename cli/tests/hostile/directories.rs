@@ -4,6 +4,7 @@
 //! and leaves the directory unchanged.
 
 use super::member::Member;
+use crate::binary;
 use crate::process::harness::copy;
 use std::collections::BTreeMap;
 use std::fs;
@@ -386,7 +387,7 @@ fn damaged_data_directory_is_served_intact_or_rejected_with_the_cause() {
         replace(&good, &member.data());
         harm(&member.data());
         let before = tree(&member.data());
-        let mut inspect = std::process::Command::new(env!("CARGO_BIN_EXE_quorate"));
+        let mut inspect = std::process::Command::new(binary());
         let inspected = inspect.args(["wal", "inspect"]).arg(member.data()).output();
         if inspected.expect("our binary").status.success() && matches!(fate, Refused(_)) {
             wrong.push(format!("{case}: `wal inspect` approves it"));

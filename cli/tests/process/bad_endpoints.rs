@@ -2,6 +2,7 @@
 
 use super::harness::{Cluster, free_ports, spawn_node};
 use super::shell::run;
+use crate::binary;
 use crate::guard;
 use quorate_support::relay::Link;
 use std::collections::BTreeSet;
@@ -79,8 +80,8 @@ fn check_every_command(cluster: &Cluster, first: &str) {
         format!("--listen-peer-urls={peer}"),
     ];
     let _target = spawn_node(&flags, &cluster.dir.path().join("empty.log"));
-    let binary = std::path::Path::new(env!("CARGO_BIN_EXE_quorate"));
-    let directory = binary.parent().expect("a directory").display();
+    let directory = std::path::Path::new(binary()).parent();
+    let directory = directory.expect("a directory").display();
     let path = format!("{directory}:{}", std::env::var("PATH").unwrap_or_default());
     for (script, expected) in COMMANDS {
         let mut shell = Command::new("sh");

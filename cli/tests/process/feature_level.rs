@@ -1,6 +1,7 @@
 //! When the feature level of a running cluster rises, and which requests are then rejected.
 
 use super::harness::{free_ports, wait_for};
+use crate::binary;
 use crate::guard;
 use quorate_support::cluster::{Cluster, Server};
 use serde_json::Value;
@@ -30,7 +31,7 @@ fn restart(cluster: &mut Cluster, slot: usize, flag: &str) {
 fn feature_level_can_be_raised_only_when_all_members_support_it() {
     let server = Server {
         name: "quorate",
-        program: env!("CARGO_BIN_EXE_quorate").into(),
+        program: binary().into(),
         first: &["node"],
         more: &["--max-feature-level=1"],
     };

@@ -1,6 +1,7 @@
 //! Opens the data that released binaries have written, and compares it with what they printed.
 
 use super::harness::{free_ports, spawn_node, wait_for, wait_serving};
+use crate::binary;
 use crate::guard;
 use quorate_storage::format;
 use quorate_support::cluster::{Cluster, Server};
@@ -103,7 +104,7 @@ fn cluster_opens_in_full(name: &str) {
     let fixture = Fixture::unpack(name, &[]);
     let server = Server {
         name: "quorate",
-        program: env!("CARGO_BIN_EXE_quorate").into(),
+        program: binary().into(),
         first: &["node"],
         more: &["--feature-gates=InitialCorruptCheck=true", CHEAP_HASHES],
     };

@@ -1,5 +1,6 @@
 //! Runs members as child processes, and provides a minimal HTTP client for tests.
 
+use crate::binary;
 use quorate_support::cluster::{self, Server};
 use quorate_support::process::Process;
 use quorate_support::relay::{Link, Relay};
@@ -11,9 +12,6 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
-
-/// The path of the binary under test.
-const NODE: &str = env!("CARGO_BIN_EXE_quorate");
 
 /// The timeout of every wait. When it expires, the test fails and names the awaited condition.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -86,7 +84,7 @@ impl Cluster {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let server = Server {
             name: "quorate",
-            program: NODE.into(),
+            program: binary().into(),
             first: &["node"],
             more: &["--log-level=info"],
         };
@@ -180,14 +178,14 @@ pub fn wait_serving(port: u16) {
 
 /// Starts `quorate node` with these flags; what it logs is appended to a file.
 pub fn spawn_node(args: &[String], log: &Path) -> Process {
-    launch(&mut Command::new(NODE), args, log)
+    launch(&mut Command::new(binary()), args, log)
 }
 
 /// Like [`spawn_node`], with a limit on the process's file descriptors.
 pub fn spawn_node_with_descriptors(descriptors: u32, args: &[String], log: &Path) -> Process {
     let limited = r#"ulimit -n "$0" && exec "$@""#;
     let mut shell = Command::new("sh");
-    shell.args(["-c", limited, &descriptors.to_string(), NODE]);
+    shell.args(["-c", limited, &descriptors.to_string(), binary()]);
     launch(&mut shell, args, log)
 }
 

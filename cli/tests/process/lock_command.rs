@@ -2,6 +2,7 @@
 
 use super::harness::{Cluster, wait_for};
 use super::shell::{output, run, spawn};
+use crate::binary;
 use crate::guard;
 use crate::terminal::Terminal;
 use quorate_support::relay::Link;
@@ -123,7 +124,7 @@ fn command_can_use_the_terminal_and_gives_it_back() {
         echo code $?; read line; echo got $line"#
     );
     let mut shell = Command::new("sh");
-    shell.args(["-c", &script, env!("CARGO_BIN_EXE_quorate")]);
+    shell.args(["-c", &script, binary()]);
     shell.env("QUORATE_ENDPOINTS", cluster.endpoints());
     let mut terminal = Terminal::start(&shell, 200, 20);
     for (keys, expected) in [

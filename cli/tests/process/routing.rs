@@ -1,6 +1,7 @@
 //! Runs every command that takes a key against a keyspace with two partitions.
 
 use super::partitions::{SHOP, pool};
+use crate::binary;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::BufRead as _;
@@ -60,7 +61,7 @@ fn every_command_that_takes_a_key_reaches_its_partition() {
             before_import = newest["time"].as_str().unwrap().to_owned();
         }
         let line = line.replace("NOW", &before_import);
-        let mut command = sh.command(&line.replace("QUORATE", env!("CARGO_BIN_EXE_quorate")));
+        let mut command = sh.command(&line.replace("QUORATE", binary()));
         if line == "__complete" {
             command = sh.bare();
             command.args(["__complete", "quorate --timeout=1m get app/o/"]);

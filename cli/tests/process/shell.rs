@@ -1,6 +1,7 @@
 //! Runs shell scripts that call `quorate` against a test cluster.
 
 use super::harness::Cluster;
+use crate::binary;
 use std::process::{Child, Command, Stdio};
 
 /// Starts a script in the cluster's directory. In it, `quorate` uses the endpoints of all members.
@@ -9,7 +10,7 @@ pub fn spawn(cluster: &Cluster, script: &str) -> Child {
     let script = format!(r#"quorate() {{ "$0" --timeout 30s "$@"; }}; {script}"#);
     let mut shell = Command::new("sh");
     shell
-        .args(["-ec", &script, env!("CARGO_BIN_EXE_quorate")])
+        .args(["-ec", &script, binary()])
         .current_dir(&cluster.dir);
     shell
         .env("QUORATE_ENDPOINTS", endpoints.join(","))

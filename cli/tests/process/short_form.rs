@@ -1,6 +1,7 @@
 //! Starts a cluster with the short flags of `quorate node`, one member at a time in any order.
 
 use super::harness::{free_ports, http, json, spawn_node, wait_for};
+use crate::binary;
 use quorate_support::process::Process;
 use std::process::{Command, Stdio};
 
@@ -114,7 +115,7 @@ fn command_line_without_node_and_with_common_spellings_works() {
 fn called_as_etcd_with_etcds_flags_three_members_form_a_cluster() {
     let dir = tempfile::tempdir().expect("a folder");
     let etcd = dir.path().join("etcd");
-    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_quorate"), &etcd).expect("a link");
+    std::os::unix::fs::symlink(binary(), &etcd).expect("a link");
     let base = free_ports();
     let url = |port: u16| format!("http://127.0.0.1:{port}");
     let initial: Vec<String> = (0..3)

@@ -2,6 +2,7 @@
 
 use super::harness::{Cluster, free_ports, http, json, rounds, wait_for};
 use super::shell::run;
+use crate::binary;
 use quorate_support::cluster::{self, Server};
 use quorate_support::wrappers::with_delays;
 
@@ -187,7 +188,7 @@ fn stopping_member_takes_its_waiting_lock_call_out_of_the_queue() {
 #[test]
 fn sigterm_ends_a_member_whose_disk_has_stalled() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::quorate(env!("CARGO_BIN_EXE_quorate").into());
+    let server = Server::quorate(binary().into());
     let server = with_delays(&server, dir.path(), 0).unwrap();
     let flags = "--disk-timeout=0";
     let mut members =

@@ -2,6 +2,7 @@
 //! The CLI connects over HTTPS, and so does etcdctl if it is installed.
 
 use super::harness::{free_ports, http, spawn_node, wait_for};
+use crate::binary;
 use quorate_operator::{Authority, ClusterNames, Holder, Issued, Use};
 use quorate_support::process::Process;
 use std::path::{Path, PathBuf};
@@ -140,7 +141,7 @@ impl Secure {
 #[test]
 fn tls_cluster_accepts_only_valid_operator_issued_certificates() {
     let secure = Secure::start();
-    let quorate = Path::new(env!("CARGO_BIN_EXE_quorate"));
+    let quorate = Path::new(binary());
     let logs = || {
         let read = |slot| std::fs::read_to_string(secure.log(slot)).unwrap_or_default();
         (0..3).map(read).collect::<String>()

@@ -3,6 +3,7 @@
 use super::super::harness::{copy, free_ports, wait_for};
 use super::Shell;
 use super::live::Standby;
+use crate::binary;
 use quorate_support::cluster::Cluster;
 use serde_json::Value;
 use std::fs;
@@ -23,7 +24,7 @@ pub(super) fn describe(sh: &Shell, name: &str, size: usize) -> Cluster {
     }
     let url = format!("file://{}", sh.path("mount/archive").display());
     let flags = format!("--backup-url={url} --backup-interval=1s");
-    let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
+    let program = Path::new(binary());
     Cluster::site(program, &sh.path(name), free_ports(), size, &flags)
         .expect("free ports and a C compiler")
 }
