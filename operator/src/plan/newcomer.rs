@@ -65,14 +65,19 @@ pub(super) fn resume(facts: &Facts, arrival: &Arrival, verdicts: &mut Vec<Verdic
     promote(facts, newcomer.member, verdicts)
 }
 
-/// Ends the operation once the status lists its member, so that the record never loses the ordinal.
+/// Ends the operation once the status lists the new voter's ordinal, because
+/// [`Record::last_bound`](crate::record::Record::last_bound) must keep including it.
 fn finish(facts: &Facts, arrival: &Arrival) -> Decision {
-    let slot = arrival.newcomer.slot;
-    if facts.observed.record.last_members.contains_key(&slot) {
-        return end(arrival.operation, Outcome::Done);
+    let member = facts.member(arrival.newcomer.member);
+    let listed = &facts.observed.record.last_members;
+    match member.and_then(|member| member.slot) {
+        Some(slot) if !listed.contains_key(&slot) => {
+            let pod = facts.pod(slot);
+            let message = format!("{pod} is a voter, but the status does not list it yet.");
+            Decision::Wait(note(arrival.reason, message))
+        }
+        Some(_) | None => end(arrival.operation, Outcome::Done),
     }
-    let message = format!("{} has become a voter.", facts.pod(slot));
-    Decision::Wait(note(arrival.reason, message))
 }
 
 pub(super) fn begin(facts: &Facts, slot: Slot) -> Newcomer {
