@@ -260,7 +260,7 @@ fn hold_connections(world: &World, tape: &mut Tape) {
     while world.pause(tape, world.options.holds_ms) {
         world.summary.lock().faults += 1;
         let ms = tape.between(300, 3000);
-        let note = || format!("network: some connections are held up for {ms} ms");
+        let note = || format!("network: some connections are delayed for {ms} ms");
         world.observer.note(note);
         world.network.hold(Duration::from_millis(ms), tape);
     }

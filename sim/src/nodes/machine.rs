@@ -341,7 +341,13 @@ impl Machine {
         self.note(&format!("has exited: {reason}"));
         // A new member may exit if it has no disk space for its files.
         let is_new = self.disk.durable("history/MANIFEST").is_none();
+        // So does a start that needs a segment of the WAL. A running member never has this error.
+        let lacks_segment = matches!(
+            error,
+            LifecycleError::Storage(quorate_storage::Error::NoSpace { .. })
+        );
         let is_excused = had_disk_error
+            || lacks_segment
             || self.is_harmed()
             || self.state.lock().has_stalled
             || (self.binary.lock().may_be_too_old() && reason.contains("feature level"))

@@ -98,8 +98,8 @@ struct Sent {
     vanished: bool,
     /// The earliest arrival time of the data that is sent next.
     held_ns: u64,
-    /// Whether this end gives up the connection after a write that is held, but still arrives.
-    gives_up: bool,
+    /// Whether this end times out after a delayed write. That write still arrives.
+    times_out: bool,
     /// The silence after which this end gives up the connection.
     silence_ns_max: Option<u64>,
     has_timed_out: bool,
@@ -185,7 +185,7 @@ impl SimNetwork {
             for sent in &mut connection.wires.lock().sent {
                 if tape.chance(200) {
                     sent.held_ns = self.threads.now_ns() + nanos(duration);
-                    sent.gives_up = tape.chance(500);
+                    sent.times_out = tape.chance(500);
                 }
             }
         }
@@ -453,7 +453,7 @@ impl End {
         );
         sent.pieces.push_back(piece);
         sent.bytes += count;
-        sent.has_timed_out |= sent.gives_up && arrives_ns < sent.held_ns;
+        sent.has_timed_out |= sent.times_out && arrives_ns < sent.held_ns;
         self.connection.wake.notify_all();
         Ok(Some(count))
     }

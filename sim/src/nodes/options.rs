@@ -47,7 +47,7 @@ pub struct Options {
     pub cuts_ms: u64,
     /// The longest pause between two series of connection resets, in ms; 0 for none.
     pub flaps_ms: u64,
-    /// The longest pause before single connections are held up, in ms; 0 for never.
+    /// The longest pause before single connections are delayed, in ms; 0 for never.
     pub holds_ms: u64,
     /// Whether the healed cluster is tested with a broken link and a killed leader.
     pub has_drill: bool,
@@ -123,7 +123,7 @@ pub struct Options {
     pub operator: bool,
     /// The rate, per thousand, at which the operator's effects fail or lose their response.
     pub operator_faults: u64,
-    /// The least rate, per thousand, at which the operator's changes or their responses are lost.
+    /// The minimum rate, per thousand, of the operator's changes and responses that are lost.
     pub lost_changes: u64,
     /// The number of reconcile passes per thousand that read stale objects.
     pub stale_reads: u64,
@@ -219,8 +219,8 @@ const REPAIR_REMAINDER: u64 = 6;
 /// run.
 const SWITCH_EVERY: u64 = 20;
 const SWITCH_REMAINDER: u64 = 9;
-/// Some remainders of this number combine faults that rarely coincide otherwise. It has no factor in
-/// common with the other periods, so those seeds still have every workload.
+/// Some remainders of this number combine faults that rarely coincide otherwise. It shares no
+/// factor with the other periods, so those seeds still have every workload.
 const COINCIDENCE_EVERY: u64 = 21;
 
 /// Returns one of `values` with probability `exists` / 1,000, and otherwise 0.
@@ -244,6 +244,9 @@ impl Options {
             self.stale_reads = self.stale_reads.max(maybe(tape, 250, &[400]));
             self.disaster |= self.voters >= 3 && tape.chance(200);
             self.shrinks = self.voters >= 2 && !self.disaster && tape.chance(500);
+            if self.shrinks {
+                self.lost_changes = 300;
+            }
         }
     }
 

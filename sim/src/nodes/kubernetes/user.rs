@@ -51,6 +51,12 @@ impl Kubernetes {
         state.replicas_min = state.replicas_min.min(replicas);
     }
 
+    fn grow_volumes(&self) {
+        let size = format!("{}Mi", 100_000 + self.world.now_ms());
+        let change = json!({"spec": {"storage": {"size": size}}});
+        self.edit("kvclusters", CLUSTER, &change);
+    }
+
     fn annotate(&self, request: &str, value: &str) {
         let change =
             json!({"metadata": {"annotations": {format!("quorate.dev/{request}"): value}}});
@@ -87,14 +93,13 @@ fn change_spec(kubernetes: &Kubernetes, tape: &mut Tape) {
     let options = &kubernetes.world.options;
     // Keep at least three members if one of them may lose its data.
     let may_shrink = options.damage == 0 && options.data_loss == 0 || options.voters < 3;
-    let edit = |spec| kubernetes.edit("kvclusters", CLUSTER, &json!({"spec": spec}));
     while world.pause(tape, 10_000 + 5 * options.changes_ms) {
         match tape.below(8) {
             0..4 => {
                 let replicas = tape.between(if may_shrink { 1 } else { 3 }, options.voters + 2);
                 kubernetes.scale(replicas);
             }
-            4 => edit(json!({"storage": {"size": format!("{}Mi", 100_000 + world.now_ms())}})),
+            4 => kubernetes.grow_volumes(),
             5 if may_shrink && world.voters().len() >= 3 => {
                 if let Some((voter, machine)) = tape.pick(&world.voters()) {
                     kubernetes.replace(voter.id, machine.number, false);
@@ -105,7 +110,8 @@ fn change_spec(kubernetes: &Kubernetes, tape: &mut Tape) {
     }
 }
 
-/// Removes a member whenever the cluster has reached its size, and then adds one again.
+/// Removes a member whenever the cluster has reached its size, and then adds one again. Some of
+/// these changes also grow the volumes.
 fn shrink(kubernetes: &Kubernetes, tape: &mut Tape) {
     let world = &kubernetes.world;
     let full = world.options.voters.min(3);
@@ -115,6 +121,9 @@ fn shrink(kubernetes: &Kubernetes, tape: &mut Tape) {
         if world.voters().len() as u64 == replicas {
             replicas = if replicas == full { full - 1 } else { full };
             kubernetes.scale(replicas);
+            if tape.chance(300) {
+                kubernetes.grow_volumes();
+            }
         }
     }
 }
