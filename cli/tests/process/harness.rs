@@ -92,6 +92,13 @@ impl Cluster {
         let members = members.expect("the cluster starts");
         let cluster = Self { members, dir };
         cluster.wait_ready(&[0, 1, 2]);
+        // A member passes its probe before it has published its name and its client URLs.
+        for slot in 0..3 {
+            wait_for("the names of all members", || {
+                let list = http(cluster.port(slot), "POST", "/v3/cluster/member/list", "{}");
+                list.is_ok_and(|(_, list)| list.matches("clientURLs").count() == 3)
+            });
+        }
         cluster
     }
 
