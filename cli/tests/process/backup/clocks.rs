@@ -158,6 +158,30 @@ fn future_timestamp_causes_a_warning_below_feature_level_4() {
 }
 
 #[test]
+fn future_timestamp_in_a_snapshot_does_not_set_the_restored_revision() {
+    let mut sh = Shell::new();
+    let mut site = describe(&sh, "a", 1);
+    sh.endpoints = site.endpoints();
+    site.shift_clock(0, YEAR_S).unwrap();
+    site.start_all("").unwrap();
+    wait_for("a write", || sh.output("put a 1").status.success());
+    sh.ok("snapshot save saved.db");
+    site.kill_all();
+    let mut highest = 0;
+    for name in ["b", "c"] {
+        let mut site = describe(&sh, name, 1);
+        let identity = site.identity(0).join(" ");
+        sh.ok(&format!("snapshot restore saved.db {identity}"));
+        sh.endpoints = site.endpoints();
+        site.start_all("").unwrap();
+        wait_for("a read", || sh.output("get a").status.success());
+        let revision = sh.json("put a 2")["header"]["revision"].as_i64().unwrap();
+        assert!(revision > highest, "{revision} is not above {highest}");
+        highest = revision;
+    }
+}
+
+#[test]
 fn restore_by_time_omits_users_added_later_or_fails_at_feature_level_3() {
     for level in [3, 4] {
         let mut sh = Shell::new();

@@ -87,7 +87,7 @@ impl Core {
 
     /// Proposes a correction if the stored timestamp of the last change is in the future.
     pub(super) fn correct_time(&mut self) {
-        let now_ms = self.time.unix_ms();
+        let now_ms = self.time.stamp_ms();
         let last_ms = self.store.last_change_ms();
         let attempt = Some((self.raft.term(), last_ms));
         let is_due = now_ms + CLOCK_TOLERANCE_MS < last_ms && self.own.corrected != attempt;
@@ -132,7 +132,7 @@ impl Core {
     /// Appends a command on the leader, without queueing or forwarding it. Returns whether it did.
     pub(super) fn append_own(&mut self, op: Op) -> bool {
         let mut command = self.own_command(0, &Caller::NODE, op);
-        stamp(&mut command, self.time.unix_ms());
+        stamp(&mut command, self.time.stamp_ms());
         !self.stopping && self.raft.propose(&mut vec![command], &mut self.out).is_ok()
     }
 

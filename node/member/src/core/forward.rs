@@ -33,7 +33,7 @@ impl Core {
                     mark!("proposal: arrives after it was rejected as lost");
                     continue;
                 }
-                stamp(&mut command, self.time.unix_ms());
+                stamp(&mut command, self.time.stamp_ms());
                 self.forwarded.push(ForwardedProposal {
                     from,
                     term,
@@ -178,7 +178,7 @@ impl Core {
         while self.proposals.has_unsent() {
             let batch = self
                 .proposals
-                .unsent(PROPOSE_BYTES_MAX, Some(self.time.unix_ms()));
+                .unsent(PROPOSE_BYTES_MAX, Some(self.time.stamp_ms()));
             let (counters, mut commands): (Vec<u64>, Vec<Arc<[u8]>>) = batch.into_iter().unzip();
             match self.raft.propose(&mut commands, &mut self.out) {
                 Ok(_) => {

@@ -284,7 +284,7 @@ impl Core {
         let remaining = due.clone();
         let op = Op::Lease(LeaseOp::Checkpoint { seen, remaining });
         let command = Command {
-            stamp_ms: self.time.unix_ms(),
+            stamp_ms: self.time.stamp_ms(),
             ..Command::new(RequestId::default(), op)
         };
         if let Ok(entry) = self

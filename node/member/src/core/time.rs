@@ -33,9 +33,15 @@ impl Time {
         self.monotonic_us / 1000
     }
 
-    /// The timestamp that is written into proposals. No decision depends on it.
-    pub const fn unix_ms(&self) -> u64 {
+    /// The timestamp that is written into proposals. It stands still while the clock is behind the
+    /// last change.
+    pub const fn stamp_ms(&self) -> u64 {
         self.stamp_ms
+    }
+
+    /// The trusted time of the clocks, whatever the stored timestamps are.
+    pub const fn unix_ms(&self) -> u64 {
+        self.reading.unix_ms
     }
 
     /// The time that peers compare their clocks with.
@@ -70,7 +76,7 @@ mod tests {
             };
             let mut time = Time::default();
             time.set_reading(reading, last_change_ms);
-            assert_eq!(time.unix_ms(), expected);
+            assert_eq!(time.stamp_ms(), expected);
         }
     }
 }
