@@ -50,6 +50,12 @@ impl Edition {
     pub const LATEST: Self = Self::RARE_PATHS;
 }
 
+impl Default for Edition {
+    fn default() -> Self {
+        Self::LATEST
+    }
+}
+
 /// The input that determines every choice of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Seed {

@@ -9,7 +9,7 @@ use quorate_base::env::sim::Tape;
 use std::fmt;
 
 /// The parameters that one seed selects.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Options {
     /// The seed.
     pub seed: u64,
@@ -459,44 +459,7 @@ impl Mixture for Options {
             blackouts_ms: maybe(tape, 150, &[30_000]),
             crash_states: tape.chance(10),
             operator: seed.is_multiple_of(OPERATOR_EVERY),
-            compares: false,
-            has_auth: false,
-            has_keyspaces: false,
-            has_moves: false,
-            has_backup: false,
-            bucket_failures: 0,
-            bucket_outages_ms: 0,
             has_levels: edition >= Edition::LEVELS && seed % 8 != 6,
-            flaps_ms: 0,
-            holds_ms: 0,
-            has_drill: false,
-            has_plain_calls: false,
-            has_removal_drill: false,
-            has_shutdown_drill: false,
-            has_clock_drill: false,
-            has_availability_drill: false,
-            has_space_drill: false,
-            has_rot_drill: false,
-            has_segment_drill: false,
-            has_abandon_drill: false,
-            has_switch: false,
-            late_calls: 0,
-            has_dns: false,
-            upgrades_from_0_2: false,
-            upgrades_ms: 0,
-            rollback_window_ms: 0,
-            watchers: 0,
-            holders: 0,
-            traps: false,
-            traps_log_reads: false,
-            starvation: false,
-            stop_questions: false,
-            operator_faults: 0,
-            lost_changes: 0,
-            stale_reads: 0,
-            meddling_ms: 0,
-            shrinks: false,
-            disaster: false,
             latency_us: one_of(tape, &[200, 2000, 20_000]),
             sync_us: one_of(tape, &[0, 1000, 10_000, 50_000]),
             clients: tape.between(2, 5),
@@ -505,6 +468,7 @@ impl Mixture for Options {
             value_bytes: one_of(tape, &[0, 100, 1000, 5000]),
             kept_entries: one_of(tape, &[1, 1, 20, 5000]),
             disk_mib: one_of(tape, &[16, 16, 32]),
+            ..Self::default()
         };
         options.draw_rest(tape);
         options
