@@ -63,7 +63,6 @@ impl Core {
         };
         let now_ms = self.time.ms();
         let is_alone = self.is_only_voter();
-        let is_repairing = self.is_repairing();
         let healing = self.healing.get_or_insert(Healing {
             ask_ms: now_ms,
             pause_ms: ASK_MS_MIN,
@@ -76,7 +75,8 @@ impl Core {
         if !healing.progress.needs_snapshot {
             return;
         }
-        if is_alone || now_ms < healing.ask_ms || is_repairing {
+        // A member under repair asks too, because its repair may wait for an entry to be applied.
+        if is_alone || now_ms < healing.ask_ms {
             return;
         }
         healing.ask_ms = now_ms + healing.pause_ms;
@@ -211,7 +211,7 @@ impl Core {
     /// Returns whether a snapshot that ends at `last` can replace this member's damaged state.
     /// `last` must be committed here, and the in-memory log must have the entries after it.
     pub(super) fn can_replace_history(&self, last: EntryId) -> bool {
-        let is_damaged = !self.is_repairing() && self.store().reader().damage().is_some();
+        let is_damaged = self.store().reader().damage().is_some();
         let is_ours = self.raft.term_at(last.index) == Some(last.term);
         is_damaged && is_ours && last.index <= self.raft.commit()
     }

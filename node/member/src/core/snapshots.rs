@@ -69,18 +69,11 @@ impl Core {
     /// Replaces the state machine that ended at `before`, and reapplies the entries that the new
     /// one lacks, so that reads never go back in time. Returns false if the log in memory no longer
     /// has all of those entries.
-    pub fn exchange_store(
-        &mut self,
-        store: kv::Store,
-        before: EntryId,
-        expected: EntryId,
-    ) -> Result<bool, Fatal> {
-        // A member under repair need not reapply entries: it serves no reads, and gets them resent.
-        let is_awaited = store.applied() == expected && self.is_repairing();
+    pub fn exchange_store(&mut self, store: kv::Store, before: EntryId) -> Result<bool, Fatal> {
         self.store = store;
         self.leases.reset();
         self.exchanging = false;
-        Ok(is_awaited || self.apply_again(before)?)
+        self.apply_again(before)
     }
 
     /// Passes a snapshot to Raft, once its state is installed and the log on disk starts after it.

@@ -254,7 +254,7 @@ impl Driver {
             .map_err(|error| Ended::Failed(format!("cannot open the state machine: {error}")))?;
         store.answer_only(self.shared.boot_nonce);
         let is_complete = store.applied() == last;
-        let caught_up = self.core.exchange_store(store, before, last);
+        let caught_up = self.core.exchange_store(store, before);
         if !caught_up.map_err(|fatal| Ended::Failed(fatal.to_string()))? {
             return Err(Ended::Failed(
                 "the state on disk is older than the state that was in memory, and the missing \
