@@ -17,7 +17,7 @@ pub struct ApplyState {
     /// Whether the next entry needs a value that could not be read since the last tick.
     lacks_value: bool,
     /// The last entry that has had to wait for a value.
-    pub waiting: EntryId,
+    waiting: EntryId,
 }
 
 impl ApplyState {
@@ -42,6 +42,11 @@ impl ApplyState {
 impl Core {
     pub fn has_committed(&self) -> bool {
         !self.to_apply.is_empty()
+    }
+
+    /// Returns whether the next entry has needed a value that could not be read.
+    pub(super) fn waits_for_value(&self) -> bool {
+        self.applying.waiting.index > self.applied().index
     }
 
     /// Applies committed entries and completes their requests. Returns whether more entries could

@@ -73,7 +73,7 @@ impl Core {
                 format!("{count} values are missing, among them those of revisions {revisions}")
             }
         };
-        let remedy = match self.applying.waiting.index > self.applied().index {
+        let remedy = match self.waits_for_value() {
             true => "because a write needs such a value, and blocks all later ones",
             false => {
                 "or accept the loss: this member's log names the keys. Overwrite or delete those \

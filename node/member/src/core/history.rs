@@ -63,6 +63,9 @@ impl Core {
         };
         let now_ms = self.time.ms();
         let is_alone = self.is_only_voter();
+        let has_source = self.leads() || self.intact_leader().is_some();
+        // A rebuild waits for the repair of the WAL, and that repair can wait for an entry.
+        let is_rebuild_too_late = self.is_repairing() && self.waits_for_value();
         let healing = self.healing.get_or_insert(Healing {
             ask_ms: now_ms,
             pause_ms: ASK_MS_MIN,
@@ -72,11 +75,11 @@ impl Core {
         });
         healing.damage = damage;
         healing.progress = progress;
+        healing.progress.needs_snapshot |= healing.progress.can_rebuild && is_rebuild_too_late;
         if !healing.progress.needs_snapshot {
             return;
         }
-        // A member under repair asks too, because its repair may wait for an entry to be applied.
-        if is_alone || now_ms < healing.ask_ms {
+        if is_alone || now_ms < healing.ask_ms || !has_source {
             return;
         }
         healing.ask_ms = now_ms + healing.pause_ms;
@@ -177,8 +180,13 @@ impl Core {
         voters.all(|voter| voter == us)
     }
 
+    fn intact_leader(&self) -> Option<MemberId> {
+        let leader = self.raft.leader();
+        leader.filter(|leader| !self.is_damaged(leader.0))
+    }
+
     fn ask_for_history(&mut self) {
-        if let Some(leader) = self.raft.leader().filter(|it| !self.is_damaged(it.0)) {
+        if let Some(leader) = self.intact_leader() {
             let at_least = self.log_base();
             self.send(leader.0, PeerMessage::HistoryWanted { at_least });
         }
@@ -190,14 +198,18 @@ impl Core {
     }
 
     /// Handles a member's request to replace its revision log. The leader sends a snapshot if the
-    /// cluster can spare that member.
+    /// cluster can spare that member. It always can while the member counts toward no commit.
     pub(super) fn history_wanted(&mut self, by: u64, at_least: LogIndex) {
+        let peers = self.raft.status().peers;
+        let is_repairing = peers.iter().any(|peer| peer.id.0 == by && peer.repairing);
         match self.can_stop(by) {
-            Ok(verdict) if verdict.allowed => self.effects.histories.push(SnapshotWanted {
-                to: MemberId(by),
-                term: self.raft.term(),
-                at_least,
-            }),
+            Ok(verdict) if verdict.allowed || is_repairing => {
+                self.effects.histories.push(SnapshotWanted {
+                    to: MemberId(by),
+                    term: self.raft.term(),
+                    at_least,
+                });
+            }
             Ok(CanStop { reason, .. }) => tracing::warn!(
                 member = %MemberId(by),
                 reason,

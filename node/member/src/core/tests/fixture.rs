@@ -27,14 +27,14 @@ pub struct TestCore {
     /// The messages that it has sent, with their recipients.
     pub sent: Vec<(u64, PeerMessage)>,
     counter: u64,
-    _root: tempfile::TempDir,
+    pub root: tempfile::TempDir,
 }
 
 impl TestCore {
     /// Creates a member of a cluster of `voters` that has applied its first entry. Its state
     /// becomes durable only when the test calls `flush`.
     pub fn of(voters: usize, tail_bytes_max: u64) -> Self {
-        Self::with_log(voters, tail_bytes_max, |_| Vec::new(), LogIndex(1))
+        Self::restored(voters, tail_bytes_max, |_, _| {})
     }
 
     /// Like `of`, for a member that starts with further entries in its log, and with this commit
@@ -44,6 +44,18 @@ impl TestCore {
         tail_bytes_max: u64,
         later: impl FnOnce(u64) -> Vec<Entry>,
         commit: LogIndex,
+    ) -> Self {
+        Self::restored(voters, tail_bytes_max, |id, restored| {
+            restored.entries.extend(later(id));
+            restored.commit = commit;
+        })
+    }
+
+    /// Like `of`, but `change` gets the member's ID, and edits what the start has found on disk.
+    pub fn restored(
+        voters: usize,
+        tail_bytes_max: u64,
+        change: impl FnOnce(u64, &mut Restored),
     ) -> Self {
         let root = tempfile::tempdir().unwrap();
         let urls = |number| format!("http://127.0.0.1:{number}");
@@ -67,15 +79,16 @@ impl TestCore {
             Payload::Empty | Payload::Command(_) => panic!("the first entry is a membership"),
         };
         let peers = peers.filter(|id| *id != new.member_id).collect();
-        let restored = Restored {
+        let mut restored = Restored {
             hard_state: HardState {
                 term: Term(1),
                 vote: None,
             },
-            entries: [vec![first], later(new.member_id)].concat(),
-            commit,
+            entries: vec![first],
+            commit: LogIndex(1),
             ..Restored::default()
         };
+        change(new.member_id, &mut restored);
         let raft = Node::new(raft_config(new.member_id), restored).unwrap();
         let core = Core::new(core_config(&new), raft, store);
         let mut lone = Self {
@@ -83,7 +96,7 @@ impl TestCore {
             peers,
             sent: Vec::new(),
             counter: 0,
-            _root: root,
+            root,
         };
         lone.turn();
         lone
