@@ -35,13 +35,17 @@ pub(crate) fn expire(
     let member_ms = base.at.unix_ms.saturating_sub(retention_ms);
     let mut deleted = 0;
     let catalog = Catalog::read_ends(archive, None)?;
+    // Only a timeline's child links it to the later ones, so the child must outlive it.
+    let mut is_oldest = true;
     for (name, ended_ms) in own_history(&catalog, current, base.at.unix_ms) {
         let folder = name.to_string();
         let objects = archive.list(&folder, None, None)?;
-        if ended_ms <= member_ms && objects.iter().all(|it| it.modified_ms <= bucket_ms) {
+        let is_stale = objects.iter().all(|object| object.modified_ms <= bucket_ms);
+        if is_oldest && ended_ms <= member_ms && is_stale {
             deleted += delete_folder(archive, &folder, progress)?;
             continue;
         }
+        is_oldest = false;
         let timeline = Timeline::of(name, &objects);
         let is_old = |base: &&Base| {
             let marker = base.name(&folder);
@@ -62,10 +66,11 @@ pub(crate) fn expire(
     Ok(deleted)
 }
 
-/// Returns `current` and the timelines that it continues, oldest first, each with the start time of
-/// the next one. Excludes a timeline that another cluster may still write.
+/// Returns `current` and the timelines that it continues, oldest first, each with the earliest
+/// start time of a later one. Excludes a timeline that another cluster may still write.
 fn own_history(catalog: &Catalog, current: TimelineName, now_ms: u64) -> Vec<(TimelineName, u64)> {
     let mut history = vec![(current, u64::MAX)];
+    let mut ended_ms = u64::MAX;
     let mut child = catalog.get(current);
     while let Some((name, origin)) = child.and_then(|child| Some((child.name, child.origin?))) {
         let parent = origin.continued().and_then(|it| catalog.get(it));
@@ -74,7 +79,9 @@ fn own_history(catalog: &Catalog, current: TimelineName, now_ms: u64) -> Vec<(Ti
             catalog.is_replaced(parent) && (is_same_cluster || origin.unix_ms + ALIVE_MS <= now_ms)
         };
         child = parent.filter(|parent| parent.name < name && has_ended(parent));
-        history.extend(child.map(|it| (it.name, origin.unix_ms)));
+        // A clock that was ahead can have dated a start after that of a later timeline.
+        ended_ms = ended_ms.min(origin.unix_ms);
+        history.extend(child.map(|it| (it.name, ended_ms)));
     }
     history.reverse();
     history

@@ -323,6 +323,48 @@ fn retention_keeps_earlier_backups_right_after_a_forced_recovery() {
     }
 }
 
+#[test]
+fn retention_deletes_a_timeline_only_together_with_its_parent() {
+    // The second timeline was started at hour 900 by a fast clock, and the third at hour 50.
+    for (last_upload_hour, stay) in [(2, false), (99, true)] {
+        let dir = tempfile::tempdir().unwrap();
+        let archive = directory(&dir);
+        let names = [1, 2, 3].map(|started_s| name(started_s, 1));
+        let folders = names.map(|name| name.to_string());
+        let mut newest = base(3);
+        newest.at.unix_ms = 100 * HOUR_MS;
+        let mut objects = vec![
+            (base(1).name(&folders[0]), last_upload_hour),
+            (base(2).name(&folders[1]), 3),
+            (newest.name(&folders[2]), 100),
+        ];
+        for (child, kind, hour) in [(1, Kind::Continued, 900), (2, Kind::Retimed, 50)] {
+            let origin = Origin {
+                kind,
+                parent: Some(names[child - 1]),
+                revision: 1,
+                unix_ms: hour * HOUR_MS,
+            };
+            objects.push((origin.name(&folders[child]), 3));
+            for earlier in &names[..child] {
+                let claim = catalog(&[]).claim(&timeline(*earlier, &[2], &[]));
+                objects.push((claim.name(&folders[child]), 3));
+            }
+        }
+        write_at_hours(&dir, &objects);
+        prune::expire(
+            &archive,
+            names[2],
+            &newest,
+            10 * HOUR_MS,
+            &mut |_, _| Ok(()),
+        )
+        .unwrap();
+        let left = folders.map(|folder| !archive.list(&folder, None, None).unwrap().is_empty());
+        assert_eq!(left, [stay, stay, true]);
+    }
+}
+
 fn write_at_hours(dir: &tempfile::TempDir, objects: &[(String, u64)]) {
     for (name, hour) in objects {
         directory(dir).put(name, "x".into()).unwrap();
