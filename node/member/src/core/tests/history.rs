@@ -89,7 +89,7 @@ fn lacks_value() -> RepairProgress {
 }
 
 #[test]
-fn member_under_repair_requests_and_accepts_a_snapshot_for_a_missing_value() {
+fn member_under_repair_gets_a_snapshot_for_a_missing_value() {
     let mut lone = blocked_during_repair();
     assert!(!asks(&mut lone, &RepairProgress::default()));
     assert!(asks(&mut lone, &lacks_value()));
@@ -101,7 +101,7 @@ fn member_under_repair_requests_and_accepts_a_snapshot_for_a_missing_value() {
 }
 
 #[test]
-fn member_requests_a_snapshot_if_its_repair_and_its_rebuild_wait_for_each_other() {
+fn snapshot_is_requested_if_a_repair_and_a_rebuild_wait_for_each_other() {
     let mut lone = blocked_during_repair();
     let progress = RepairProgress {
         can_rebuild: true,
