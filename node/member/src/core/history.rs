@@ -6,8 +6,9 @@
 //! asks the leader for a snapshot to replace the revision log.
 //!
 //! The member serves no requests during the replacement. The leader therefore sends a snapshot only
-//! if the cluster can spare the member, and to one member at a time. A damaged leader transfers
-//! leadership to an intact member first. A sole voter has no source for a snapshot.
+//! if the cluster can spare the member, or if the member is under repair and so serves none anyway.
+//! A damaged leader transfers leadership to an intact member first. A sole voter has no source for
+//! a snapshot.
 
 use crate::core::Core;
 use crate::peer::PeerMessage;
