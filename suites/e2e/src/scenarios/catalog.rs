@@ -128,7 +128,7 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "tls",
-        suite: Suite::Commit,
+        suite: Suite::Short,
         shows: "no port accepts plaintext, bad certificates are rejected, certificates rotate \
             under writes",
         needs: Needs::Operator,
@@ -143,7 +143,7 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "keyspaces",
-        suite: Suite::Commit,
+        suite: Suite::Short,
         shows: "two tenants share a pool of two clusters, and are moved, suspended and adopted",
         needs: Needs::Operator,
         run: keyspaces::in_a_pool,
