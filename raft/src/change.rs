@@ -232,7 +232,8 @@ impl Leader {
     }
 
     /// Tells a voter that has the entire log to campaign, before a leader that is no longer a voter
-    /// steps down (C11). This saves the cluster an election timeout.
+    /// steps down (C11). This saves the cluster an election timeout. Such a voter exists, because
+    /// the entry that has just been committed is the last one.
     fn name_successor(&self, common: &Common, out: &mut Output) {
         let last = common.log.last().index;
         let voters = &common.log.membership().voters;

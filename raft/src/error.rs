@@ -52,6 +52,8 @@ pub enum ProposeError {
     NotLeader(Option<MemberId>),
     /// Leadership is being transferred to the given member, so proposals are suspended.
     Transferring(MemberId),
+    /// The leader has given up its vote, and steps down when that change is committed (C11).
+    SteppingDown,
     /// The limit on uncommitted bytes has been reached. Retry later (B16).
     TooMuchUncommitted,
 }
@@ -198,6 +200,7 @@ impl fmt::Display for ProposeError {
         match self {
             Self::NotLeader(leader) => not_leader(f, *leader),
             Self::Transferring(to) => transferring(f, *to),
+            Self::SteppingDown => write!(f, "the leader is no longer a voter, and will step down"),
             Self::TooMuchUncommitted => write!(f, "too many bytes wait to be committed"),
         }
     }

@@ -127,6 +127,11 @@ impl Leader {
             mark!("proposal: refused during a transfer");
             return Err(ProposeError::Transferring(transfer.to));
         }
+        // The entry that took our vote must stay the last one, so that we can name a successor.
+        if !common.log.membership().is_voter(common.id()) {
+            mark!("proposal: refused by a removed leader");
+            return Err(ProposeError::SteppingDown);
+        }
         let bytes: usize = commands.iter().map(|command| command.len()).sum();
         let tail = self.tail_bytes.saturating_add(bytes);
         // Accept a proposal larger than `uncommitted_bytes_max` if nothing else is pending.

@@ -186,10 +186,11 @@ impl Core {
                     self.proposals
                         .mark_sent(counters.into_iter(), self.raft.term());
                 }
-                // The proposals are retried after the leadership transfer or the next commit.
+                // The proposals are retried after the leader change or the next commit.
                 Err(
                     ProposeError::NotLeader(_)
                     | ProposeError::Transferring(_)
+                    | ProposeError::SteppingDown
                     | ProposeError::TooMuchUncommitted,
                 ) => return,
             }
@@ -211,9 +212,11 @@ impl Core {
                     self.counts.proposed += count;
                     (0..count).for_each(|_| drop(self.forwarded.pop()));
                 }
-                Err(ProposeError::NotLeader(_) | ProposeError::Transferring(_)) => {
-                    return self.refuse_forwarded();
-                }
+                Err(
+                    ProposeError::NotLeader(_)
+                    | ProposeError::Transferring(_)
+                    | ProposeError::SteppingDown,
+                ) => return self.refuse_forwarded(),
                 // The proposals stay in the bounded queue until a commit frees capacity in Raft.
                 Err(ProposeError::TooMuchUncommitted) => return,
             }
