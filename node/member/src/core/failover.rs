@@ -106,17 +106,38 @@ impl Failover {
 impl Core {
     /// Starts a failover if `peer`, whose process has probably exited, is the leader.
     pub(super) fn peer_down(&mut self, peer: u64) {
-        // Keep the leader while its snapshot is installed, or the installation would be rejected.
-        if self.exchanging || !self.raft.forget_leader(MemberId(peer), &mut self.out) {
-            return;
+        let leader = MemberId(peer);
+        if self.start_failover(leader) {
+            mark!("failover: the leader is down");
+            tracing::warn!(
+                %leader,
+                "the leader's process has probably exited; electing a new leader without a timeout"
+            );
         }
-        mark!("failover: the leader is down");
-        tracing::warn!(
-            leader = %MemberId(peer),
-            "the leader's process has probably exited; electing a new leader without a timeout"
-        );
+    }
+
+    /// Starts a failover if this member has applied its leader's removal. That leader has named a
+    /// successor, but the message may be lost, because we close our connections to removed members.
+    fn replace_removed_leader(&mut self) {
+        let is_removed = |leader: &MemberId| {
+            !self.raft.membership().is_voter(*leader)
+                && self.store().reader().members().removed.contains(&leader.0)
+        };
+        if let Some(leader) = self.raft.leader().filter(is_removed)
+            && self.start_failover(leader)
+        {
+            tracing::info!(%leader, "the leader was removed; electing a new leader");
+        }
+    }
+
+    /// Forgets `leader` and schedules a campaign. Returns false if nothing has changed.
+    fn start_failover(&mut self, leader: MemberId) -> bool {
+        // Keep the leader while its snapshot is installed, or the installation would be rejected.
+        if self.exchanging || !self.raft.forget_leader(leader, &mut self.out) {
+            return false;
+        }
         let is_before =
-            |id: &MemberId| id.0 < self.id() && id.0 != peer && self.connected.contains_key(&id.0);
+            |id: &MemberId| id.0 < self.id() && *id != leader && self.connected.contains_key(&id.0);
         let rank = self
             .raft
             .membership()
@@ -131,6 +152,7 @@ impl Core {
             1000 * self.config.election_ms,
             self.time.us(),
         ));
+        true
     }
 
     /// Decides which of two members campaigns, when the other one requests a pre-vote.
@@ -169,6 +191,7 @@ impl Core {
     }
 
     pub(super) fn advance_failover(&mut self) {
+        self.replace_removed_leader();
         let is_over = self.raft.leader().is_some() || self.exchanging || self.stopping;
         self.failover.take_if(|_| is_over);
         let term = self.raft.term();

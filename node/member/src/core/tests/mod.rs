@@ -3,6 +3,7 @@
 mod catch_up;
 mod comparison;
 mod drain;
+mod failover;
 pub mod fixture;
 mod history;
 mod limits;
