@@ -73,14 +73,14 @@ fn own_history(catalog: &Catalog, current: TimelineName, now_ms: u64) -> Vec<(Ti
     let mut ended_ms = u64::MAX;
     let mut child = catalog.get(current);
     while let Some((name, origin)) = child.and_then(|child| Some((child.name, child.origin?))) {
+        // A clock that was ahead can have dated a start after that of a later timeline.
+        ended_ms = ended_ms.min(origin.unix_ms);
         let parent = origin.continued().and_then(|it| catalog.get(it));
         let has_ended = |parent: &Timeline| {
             let is_same_cluster = parent.name.has_same_writer(&name);
-            catalog.is_replaced(parent) && (is_same_cluster || origin.unix_ms + ALIVE_MS <= now_ms)
+            catalog.is_replaced(parent) && (is_same_cluster || ended_ms + ALIVE_MS <= now_ms)
         };
         child = parent.filter(|parent| parent.name < name && has_ended(parent));
-        // A clock that was ahead can have dated a start after that of a later timeline.
-        ended_ms = ended_ms.min(origin.unix_ms);
         history.extend(child.map(|it| (it.name, ended_ms)));
     }
     history.reverse();

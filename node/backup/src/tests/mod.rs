@@ -326,10 +326,13 @@ fn retention_keeps_earlier_backups_right_after_a_forced_recovery() {
 #[test]
 fn retention_deletes_a_timeline_only_together_with_its_parent() {
     // The second timeline was started at hour 900 by a fast clock, and the third at hour 50.
-    for (last_upload_hour, stay) in [(2, false), (99, true)] {
+    // With a later epoch, the second timeline follows a forced recovery.
+    for (epoch, last_upload_hour, stay) in [(1, 2, false), (1, 99, true), (2, 2, false)] {
         let dir = tempfile::tempdir().unwrap();
         let archive = directory(&dir);
-        let names = [1, 2, 3].map(|started_s| name(started_s, 1));
+        let mut names = [1, 2, 3].map(|started_s| name(started_s, 1));
+        names[1].epoch = epoch;
+        names[2].epoch = epoch;
         let folders = names.map(|name| name.to_string());
         let mut newest = base(3);
         newest.at.unix_ms = 100 * HOUR_MS;
