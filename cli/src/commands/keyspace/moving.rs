@@ -248,6 +248,7 @@ fn advise(keyspace: &pb::Keyspace, common: &Common, to: &str) {
         Some(context) => format!("--context {context}"),
         None => format!("--endpoints {}", common.endpoints.urls().join(",")),
     };
+    eprintln!("If {to} has a continuous backup, run `quorate backup wait` there.");
     eprintln!("Then remove the old copy: quorate keyspace remove {name} --delete-keys {source}");
 }
 

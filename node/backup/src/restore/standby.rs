@@ -185,7 +185,14 @@ impl Standby {
             .err()
             .filter(|it| matches!(it, Error::Target(_)));
         self.problem = lasting.map(Error::to_string);
-        result
+        // The usual remedy for a missing object is another restore, which would give up this data.
+        result.map_err(|error| match error {
+            Error::Missing(what) => Error::Target(format!(
+                "{what}. The standby keeps its data. Check the URL, and whether the archive is \
+                 complete"
+            )),
+            other => other,
+        })
     }
 
     /// Returns the timeline that the user has chosen, unless it has expired or is a branch.

@@ -194,6 +194,16 @@ fn standby_keeps_its_data_under_a_url_that_lacks_it() {
 }
 
 #[test]
+fn standby_under_a_wrong_url_advises_checking_the_url() {
+    for archive in ["encrypted", "empty"] {
+        let node = Node::standby_of("plain");
+        let message = node.send(archive, follow).message.unwrap();
+        assert!(message.contains("Check the URL"), "{message}");
+        assert!(!message.contains("restore another point"), "{message}");
+    }
+}
+
+#[test]
 fn standby_is_promoted_by_force_under_a_new_url() {
     let node = Node::standby_of("plain");
     assert_has(&node.send("empty", force), Stage::Ready, PLAIN, 6);
