@@ -18,7 +18,8 @@ use crate::input::{parse_count, parse_lease};
 pub const SUMMARY: &str = "  if    TARGET KEY [--prefix] OP OPERAND
         TARGET is value, version, create, mod or lease. OP is =, !=, < or >.
   and   another condition; all conditions must be true
-  then  put KEY VALUE [--lease ID] [--prev-kv]
+  then  put KEY VALUE [--lease ID] [--ignore-lease] [--prev-kv]
+        put KEY --ignore-value [--lease ID] [--ignore-lease] [--prev-kv]
         get KEY [END] [--prefix] [--from-key] [--limit N] [--rev N]
             [--keys-only] [--count-only]
         del KEY [END] [--prefix] [--from-key] [--prev-kv]
@@ -204,12 +205,14 @@ fn is_flag(word: &Word, flag: &[u8]) -> bool {
 
 /// Separates the flags of an operation from its other words.
 fn split_flags(words: Vec<Word>) -> Result<(Vec<Word>, Flags), String> {
-    const BARE: [&str; 5] = [
+    const BARE: [&str; 7] = [
         "--prefix",
         "--from-key",
         "--keys-only",
         "--count-only",
         "--prev-kv",
+        "--ignore-value",
+        "--ignore-lease",
     ];
     let mut flags = Flags::default();
     let mut plain = Vec::new();
@@ -271,17 +274,31 @@ fn operation(words: Vec<Word>) -> Result<RequestOp, String> {
 }
 
 fn put(words: &[Word], flags: &Flags) -> Result<PutRequest, String> {
-    flags.only("put", &["--lease", "--prev-kv"])?;
-    let [key, value] = words else {
-        return Err("`put` needs a key and a value; quote text that contains spaces".to_owned());
+    const ALLOWED: [&str; 4] = ["--lease", "--prev-kv", "--ignore-value", "--ignore-lease"];
+    flags.only("put", &ALLOWED)?;
+    let ignore_value = flags.has("--ignore-value");
+    let ignore_lease = flags.has("--ignore-lease");
+    if ignore_lease && flags.lease != 0 {
+        return Err("use only one of --lease and --ignore-lease".to_owned());
+    }
+    let (key, value) = match (words, ignore_value) {
+        ([key, value], false) => (key, value.bytes.clone()),
+        ([key], true) => (key, Vec::new()),
+        (_, true) => return Err("`put --ignore-value` needs a key and no value".to_owned()),
+        (_, false) => {
+            return Err(
+                "`put` needs a key and a value; quote text that contains spaces".to_owned(),
+            );
+        }
     };
     let range = range(&key.bytes, None, false, false)?;
     Ok(PutRequest {
         key: range.key,
-        value: value.bytes.clone().into(),
+        value: value.into(),
         lease: flags.lease,
         prev_kv: flags.has("--prev-kv"),
-        ..PutRequest::default()
+        ignore_value,
+        ignore_lease,
     })
 }
 
@@ -473,6 +490,16 @@ mod tests {
     }
 
     #[test]
+    fn put_in_a_txn_script_can_keep_the_value_or_the_lease() {
+        let txn = parse(b"\nput a --ignore-value\nput b 1 --ignore-lease\n").unwrap();
+        let kept = txn.success.iter().map(|op| match &op.request {
+            Some(Request::RequestPut(put)) => (put.ignore_value, put.ignore_lease),
+            other => panic!("the operation is a put: {other:?}"),
+        });
+        assert_eq!(Vec::from_iter(kept), [(true, false), (false, true)]);
+    }
+
+    #[test]
     fn txn_script_syntax_error_reports_its_cause_and_line_number() {
         let cases = [
             ("", "empty"),
@@ -484,6 +511,8 @@ mod tests {
             ("then put a \"\\q\"", "line 1: unknown escape"),
             ("then put a \"\\x1\"", "two hexadecimal digits"),
             ("then put \"a\"b c", "space after the closing quote"),
+            ("then put a b --ignore-value", "a key and no value"),
+            ("then put a b --lease 1 --ignore-lease", "only one of"),
             ("then get a --frob", "unknown flag --frob"),
             ("then del a --limit 3", "`del` does not accept --limit"),
             ("then get a --limit", "--limit needs a number"),
