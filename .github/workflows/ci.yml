@@ -13,6 +13,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
+          fetch-depth: 0 # The checks of the chart read the released commits.
           persist-credentials: false
       - uses: ./.github/actions/tools
       # The end-to-end tests need root.
