@@ -59,7 +59,7 @@ const PARTS: &[Part] = &[
     },
     Part {
         name: "more-nodes",
-        about: "Simulates 15,000 more, and checks that these three parts reached each mark 100 times",
+        about: "Simulates 15,000 more, and checks the combined coverage of core, nodes and more-nodes",
         commands: &[
             r#"xtask sim -- --nodes --start $((SEED+15000)) --seeds 15000 --marks "$TARGET/marks.txt" --marks-min 100"#,
         ],
