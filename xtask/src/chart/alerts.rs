@@ -45,14 +45,10 @@ pub fn all() -> Result<Vec<Alert>> {
                         .to_owned())
                 };
                 let pending = rule["for"].as_str().unwrap_or("0m");
-                let (number, unit) = pending.split_at(pending.len() - 1);
                 alerts.push(Alert {
                     file: shown.trim_start_matches(FOLDER)[1..].to_owned(),
-                    pending_minutes: match (number.parse::<u64>()?, unit) {
-                        (hours, "h") => hours * 60,
-                        (seconds, "s") => seconds.div_ceil(60),
-                        (minutes, _) => minutes,
-                    },
+                    pending_minutes: minutes(pending)
+                        .with_context(|| format!("{shown}: cannot read `for: {pending}`"))?,
                     name: text(&rule["alert"], "alert")?,
                     expression: text(&rule["expr"], "expr")?,
                     runbook: text(&rule["annotations"]["runbook_url"], "runbook_url")?,
@@ -62,6 +58,19 @@ pub fn all() -> Result<Vec<Alert>> {
         }
     }
     Ok(alerts)
+}
+
+/// Converts a Prometheus duration with one unit to minutes, rounding up.
+fn minutes(duration: &str) -> Option<u64> {
+    let (number, unit) = duration.split_at_checked(duration.len().checked_sub(1)?)?;
+    let number: u64 = number.parse().ok()?;
+    match unit {
+        "s" => Some(number.div_ceil(60)),
+        "m" => Some(number),
+        "h" => Some(number * 60),
+        "d" => Some(number * 24 * 60),
+        _ => None,
+    }
 }
 
 /// Runs promtool on the rules and on their tests.
@@ -122,4 +131,16 @@ pub fn every_alert_is_tested_and_explained() -> Result<Vec<Finding>> {
         found.push(format!("{RUNBOOK}: no alert links to `### {entry}`"));
     }
     Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pending_time_is_read_in_its_unit_and_unknown_units_are_rejected() {
+        let known = ["90s", "5m", "2h", "1d"].map(minutes);
+        assert_eq!(known, [2, 5, 120, 1440].map(Some));
+        assert_eq!(["", "1w", "1h30m"].map(minutes), [None; 3]);
+    }
 }
