@@ -223,8 +223,9 @@ pub const NOT_CAUGHT_UP: Status = Status::fixed(
 
 /// Copies of etcd's error texts, used when a keyspace hits a limit. [`Status`] has no field for the
 /// cause, so [`is_keyspace_rejection`] recognizes these errors by the text's memory address.
-static KEYSPACE_LIMITS: LazyLock<[String; 2]> =
-    LazyLock::new(|| [NO_SPACE, TOO_MANY_REQUESTS].map(|status| status.message.into_owned()));
+static KEYSPACE_LIMITS: LazyLock<[String; 3]> = LazyLock::new(|| {
+    [NO_SPACE, TOO_MANY_REQUESTS, DEADLINE_EXCEEDED].map(|status| status.message.into_owned())
+});
 
 /// Returns [`NO_SPACE`] for a keyspace that has reached its quota.
 pub(super) fn keyspace_full() -> Status {
@@ -234,6 +235,11 @@ pub(super) fn keyspace_full() -> Status {
 /// Returns [`TOO_MANY_REQUESTS`] for a keyspace that has reached a rate limit.
 pub(super) fn keyspace_throttled() -> Status {
     Status::fixed(TOO_MANY_REQUESTS.code, &KEYSPACE_LIMITS[1])
+}
+
+/// Returns [`DEADLINE_EXCEEDED`] for a call that a rate limit of its keyspace has delayed.
+pub(super) fn keyspace_deadline() -> Status {
+    Status::fixed(DEADLINE_EXCEEDED.code, &KEYSPACE_LIMITS[2])
 }
 
 /// Returns whether the cause of an error is the caller's keyspace, and not the server.

@@ -273,3 +273,20 @@ async fn txn_size_limits_do_not_depend_on_another_keyspaces_data() {
         assert!(message.contains(why), "{message}");
     }
 }
+
+#[tokio::test]
+async fn deadline_that_a_rate_limit_uses_up_is_not_a_server_error() {
+    let pool = Pool::new().await;
+    pool.save("shop", json!({"requests_per_second": 1}));
+    // A serializable read waits for nothing but the rate limit.
+    let read = json!({"key": encoded("a"), "serializable": true}).to_string();
+    let head = format!(
+        "POST /v3/kv/range HTTP/1.0\r\nAuthorization: {}\r\ngrpc-timeout: 20m",
+        pool.shop
+    );
+    let mut responses = (0..100).map(|_| pool.lone.http(&head, &read));
+    assert!(responses.any(|response| response.contains("context deadline exceeded")));
+    let labels = r#"grpc_method="Range",grpc_service="etcdserverpb.KV""#;
+    let rejections = format!("quorate_server_keyspace_rejections_total{{{labels}}}");
+    assert_eq!(pool.lone.metric(&rejections), 1);
+}

@@ -150,7 +150,7 @@ pub async fn call(
     let frames = {
         let mut answer = pin!(dispatch::answer(context, call, rpc, message.bytes));
         match timeout {
-            Some(timeout) => context.service.within(timeout, answer.as_mut()).await,
+            Some(timeout) => client.within(timeout, answer.as_mut()).await,
             None => answer.await,
         }?
     };

@@ -152,6 +152,17 @@ impl Client {
         }
         Scope(Some((keyspace, tenant)))
     }
+
+    /// Returns whether a rate limit has delayed this connection's keyspace in the last `period`.
+    pub(in crate::service) fn was_throttled_in(&self, period: Duration) -> bool {
+        self.tenant.get().is_some_and(|tenant| {
+            let Some(("rate", began_ns)) = *tenant.limited.lock() else {
+                return false;
+            };
+            let ended_ns = began_ns + WAIT_NS_MAX;
+            Duration::from_nanos(tenant.clock.monotonic_ns().saturating_sub(ended_ns)) <= period
+        })
+    }
 }
 
 impl Scope {
