@@ -281,6 +281,16 @@ impl Service {
         &self.settings
     }
 
+    /// Runs `call` with a timeout. A write that was already proposed may still be applied.
+    pub async fn within<T>(
+        &self,
+        time: Duration,
+        call: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let answer = within(&*self.clock, time, call).await;
+        answer.unwrap_or(Err(errors::DEADLINE_EXCEEDED))
+    }
+
     /// Returns the state, or the reason why it cannot be served.
     pub(super) fn reader(&self) -> Result<Arc<Reader>, Status> {
         self.handle.reader().ok_or_else(|| self.state_error())
@@ -367,19 +377,6 @@ pub struct Client {
 }
 
 impl Client {
-    /// Runs `call` with a timeout. A write that was already proposed may still be applied.
-    pub async fn within<T>(
-        &self,
-        time: Duration,
-        call: impl Future<Output = Result<T, Status>>,
-    ) -> Result<T, Status> {
-        match within(&*self.service.clock, time, call).await {
-            Some(answer) => answer,
-            None if self.was_throttled_in(time) => Err(errors::keyspace_deadline()),
-            None => Err(errors::DEADLINE_EXCEEDED),
-        }
-    }
-
     /// Returns the identity and address of the caller.
     pub fn caller(&self) -> &Caller {
         &self.caller

@@ -150,9 +150,10 @@ pub async fn call(
     let frames = {
         let mut answer = pin!(dispatch::answer(context, call, rpc, message.bytes));
         match timeout {
-            Some(timeout) => client.within(timeout, answer.as_mut()).await,
+            Some(timeout) => context.service.within(timeout, answer.as_mut()).await,
             None => answer.await,
-        }?
+        }
+        .map_err(|status| client.attribute_timeout(status))?
     };
     let lists = lists.take().unwrap_or_default();
     Ok(Answer { frames, lists })

@@ -31,7 +31,7 @@ const QUOTA_BYTES_PER_LEASE: u64 = 512;
 const FREE_BOUNDS_BYTES: u64 = 16 << 10;
 /// How often a throttled watch stream checks whether its rate limit has changed.
 const EVENTS_WAIT_NS_MAX: u64 = 100_000_000;
-/// How long the console shows a keyspace as limited after a limit has affected a request.
+/// How long a keyspace counts as limited after a limit has affected a request.
 const RECENT_NS: u64 = 10_000_000_000;
 
 /// The state of one keyspace on this member.
@@ -133,6 +133,11 @@ impl Tenant {
     fn note_limit(&self, limit: &'static str) {
         *self.limited.lock() = Some((limit, self.clock.monotonic_ns()));
     }
+
+    fn recent_limit(&self) -> Option<&'static str> {
+        let (limit, at_ns) = (*self.limited.lock())?;
+        (self.clock.monotonic_ns().saturating_sub(at_ns) < RECENT_NS).then_some(limit)
+    }
 }
 
 impl Client {
@@ -153,15 +158,13 @@ impl Client {
         Scope(Some((keyspace, tenant)))
     }
 
-    /// Returns whether a rate limit has delayed this connection's keyspace in the last `period`.
-    pub(in crate::service) fn was_throttled_in(&self, period: Duration) -> bool {
-        self.tenant.get().is_some_and(|tenant| {
-            let Some(("rate", began_ns)) = *tenant.limited.lock() else {
-                return false;
-            };
-            let ended_ns = began_ns + WAIT_NS_MAX;
-            Duration::from_nanos(tenant.clock.monotonic_ns().saturating_sub(ended_ns)) <= period
-        })
+    /// Marks a timeout as caused by this connection's keyspace, if that was throttled recently.
+    pub(crate) fn attribute_timeout(&self, status: Status) -> Status {
+        let is_throttled = |tenant: &Arc<Tenant>| tenant.recent_limit() == Some("rate");
+        match status == errors::DEADLINE_EXCEEDED && self.tenant.get().is_some_and(is_throttled) {
+            true => errors::keyspace_deadline(),
+            false => status,
+        }
     }
 }
 
@@ -436,12 +439,12 @@ impl Service {
 
     /// Returns each recently limited keyspace, with the limit that it hit: `quota` or `rate`.
     pub(in crate::service) fn limited_keyspaces(&self) -> Vec<(String, &'static str)> {
-        let now_ns = self.clock.monotonic_ns();
         let tenants = self.tenants.lock();
-        Vec::from_iter(tenants.iter().filter_map(|(name, tenant)| {
-            let (limit, at_ns) = (*tenant.limited.lock())?;
-            (now_ns < at_ns + RECENT_NS).then(|| (name.to_string(), limit))
-        }))
+        let limited = tenants.iter().filter_map(|(name, tenant)| {
+            let limit = tenant.recent_limit()?;
+            Some((name.to_string(), limit))
+        });
+        limited.collect()
     }
 
     /// Sets the gauges of every keyspace, and ends the series of removed ones.
