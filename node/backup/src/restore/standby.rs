@@ -113,7 +113,8 @@ impl Standby {
                 && leads_to(source.timeline, catalog.successor(chosen.name))
         };
         if is_new_choice && (is_branch || !self.chosen(&catalog).is_none_or(has_data)) {
-            return self.start_over(archive, observer);
+            let restored = self.start_over(archive, observer);
+            return self.report(restored);
         }
         if is_new_choice {
             source.choose(self.choice.clone(), catalog.newest());

@@ -204,6 +204,17 @@ fn standby_under_a_wrong_url_advises_checking_the_url() {
 }
 
 #[test]
+fn standby_that_cannot_restore_a_new_choice_keeps_its_data() {
+    let node = Node::standby_of("plain");
+    let parts = node.dir.path().join(format!("encrypted/{ENCRYPTED}/parts"));
+    fs::remove_dir_all(parts).unwrap();
+    let progress = node.send("encrypted", follow_timeline(ENCRYPTED));
+    assert_has(&progress, Stage::Following, PLAIN, 6);
+    let message = progress.message.unwrap();
+    assert!(message.contains("The standby keeps its data"), "{message}");
+}
+
+#[test]
 fn standby_is_promoted_by_force_under_a_new_url() {
     let node = Node::standby_of("plain");
     assert_has(&node.send("empty", force), Stage::Ready, PLAIN, 6);
