@@ -76,7 +76,7 @@ families! {
         grpc_handling: histogram_vec "grpc_server_handling_seconds" ["grpc_type", "grpc_service", "grpc_method"] {0.005, 2.0, 12}
             "Duration of gRPC calls. Recorded only with --metrics=extensive.";
         keyspace_rejections: counter_vec "quorate_server_keyspace_rejections_total" ["grpc_service", "grpc_method"]
-            "Calls that were rejected because of their keyspace's limits, suspension or location. They are not server errors.";
+            "Calls that were rejected, or timed out, because of their keyspace's limits, suspension or location. They are not server errors.";
         pub hash_duration: histogram "etcd_mvcc_hash_duration_seconds" {0.01, 2.0, 15}
             "Time to hash the entire revision log.";
         pub range_duration: histogram_vec "etcd_server_range_duration_seconds" ["success"] {0.0001, 2.0, 20}

@@ -290,3 +290,20 @@ async fn deadline_that_a_rate_limit_uses_up_is_not_a_server_error() {
     let rejections = format!("quorate_server_keyspace_rejections_total{{{labels}}}");
     assert_eq!(pool.lone.metric(&rejections), 1);
 }
+
+#[tokio::test]
+async fn deadline_of_a_keyspace_that_was_not_throttled_is_a_server_error() {
+    let pool = Pool::new().await;
+    pool.save("shop", json!({"requests_per_second": 1000}));
+    let lock = json!({"name": encoded("a")});
+    pool.ok(&pool.shop, "lock/lock", lock.clone());
+    let head = format!(
+        "POST /v3/lock/lock HTTP/1.0\r\nAuthorization: {}\r\ngrpc-timeout: 20m",
+        pool.shop
+    );
+    let response = pool.lone.http(&head, &lock.to_string());
+    assert!(response.contains("context deadline exceeded"), "{response}");
+    let labels = r#"grpc_method="Lock",grpc_service="v3lockpb.Lock""#;
+    let rejections = format!("quorate_server_keyspace_rejections_total{{{labels}}}");
+    assert_eq!(pool.lone.metric(&rejections), 0);
+}
