@@ -3,7 +3,7 @@
 //! Timestamps in objects come from the API server, and a deadline in a status may have been written
 //! by an operator on another node. Operators therefore follow the date in the API server's
 //! responses. A pod's ready time comes from yet another node's clock, so the operator counts from
-//! when it first saw the pod ready.
+//! the earliest time at which it knows the pod to have been ready.
 //!
 //! Must not know: what the time is used for.
 
@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::fmt::rfc2822::DateTimeParser;
 
 use crate::ids::{Slot, SlotUid, UnixMs};
@@ -60,19 +61,36 @@ fn corrected(ahead_ms: i64, dated: UnixMs, asked: UnixMs, answered: UnixMs) -> i
     ahead_ms.max(least).min(most)
 }
 
-/// The time at which this process first saw each pod ready.
+/// Returns a time of the API server since which the pod's status has not changed.
+fn status_unchanged_since(pod: &Pod) -> Option<UnixMs> {
+    let writers = pod.metadata.managed_fields.iter().flatten();
+    let of_status = writers.filter(|it| it.subresource.as_deref() == Some("status"));
+    let times = of_status.filter_map(|it| it.time.as_ref().map(UnixMs::from));
+    // The API server rounds these times down to whole seconds.
+    Some(times.max()?.plus(1_000))
+}
+
+/// The earliest time at which each pod is known to have been ready.
 #[derive(Debug, Default)]
 pub(super) struct ReadySince(BTreeMap<(SlotUid, Option<UnixMs>), UnixMs>);
 
 impl ReadySince {
-    /// Replaces each pod's reported ready time with the time at which the operator first saw it.
-    pub(super) fn correct(&mut self, lives: &mut BTreeMap<Slot, InstanceView>, now: UnixMs) {
+    /// Replaces each pod's reported ready time with one from the API server's clock.
+    pub(super) fn correct(
+        &mut self,
+        lives: &mut BTreeMap<Slot, InstanceView>,
+        pods: Option<&BTreeMap<Slot, Pod>>,
+        now: UnixMs,
+    ) {
         let before = std::mem::take(&mut self.0);
-        for life in lives.values_mut().filter(|life| life.ready) {
+        for (slot, life) in lives.iter_mut().filter(|(_, life)| life.ready) {
             // A different reported time means that the pod became ready again, even if its node's
             // clock is wrong.
             let beginning = (life.uid.clone(), life.ready_since);
-            let since = before.get(&beginning).copied().unwrap_or(now);
+            let first_seen = before.get(&beginning).copied().unwrap_or(now);
+            // This time survives a restart of the operator, which would otherwise wait again.
+            let written = pods.and_then(|pods| status_unchanged_since(pods.get(slot)?));
+            let since = written.map_or(first_seen, |written| written.min(first_seen));
             life.ready_since = Some(since);
             self.0.insert(beginning, since);
         }

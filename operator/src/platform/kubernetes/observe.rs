@@ -146,7 +146,8 @@ impl Kubernetes {
 
     /// Adds what the pods do not show: what earlier passes have seen, zones, and rejected pods.
     async fn complete(&mut self, slots: &mut SlotsView, names: &Names, pods: &Pods, now: UnixMs) {
-        self.ready_since.correct(&mut slots.lives, now);
+        self.ready_since
+            .correct(&mut slots.lives, pods.known(), now);
         if let Seen::Known(pods) = pods {
             self.crashes.correct(&mut slots.lives, pods, now);
         }

@@ -7,6 +7,7 @@ use k8s_openapi::jiff::Timestamp;
 use k8s_openapi::jiff::fmt::rfc2822::DateTimePrinter;
 use serde_json::json;
 
+use super::api::collection;
 use super::passes::{Operator, lose, serving, status};
 use super::sets::{Around, edit, now_s};
 
@@ -45,6 +46,41 @@ async fn update_does_not_depend_on_the_clock_of_a_node() {
             "{name} is outdated"
         );
     }
+}
+
+/// Returns how many pods an update restarts if each pass has a new operator, and if the API server
+/// dates each pod's last status `age_s` seconds in the past.
+async fn pods_updated_by_restarting_operators(age_s: i64) -> usize {
+    let around = Around::new().await;
+    serving(&around, 3).await;
+    let before = around.api.store().all("pods");
+    let spec = json!({"config": {"election-timeout": "2000"}, "update": {"minReadySeconds": 600}});
+    edit(&around, &json!({"spec": spec}));
+    let at = |age_s: i64| time(now_s() - age_s).to_string();
+    let writers = json!([
+        {"manager": "kube-scheduler", "subresource": "status", "time": at(APART_S)},
+        {"manager": "kubelet", "subresource": "status", "time": at(age_s)},
+        {"manager": "quorate-operator", "time": at(0)},
+    ]);
+    for _ in 0..40 {
+        around.settle();
+        let pods = around.api.store().all("pods");
+        for (name, mut pod) in pods {
+            pod["metadata"]["managedFields"] = writers.clone();
+            let path = format!("{}/{name}", collection("pods"));
+            around.api.store().put(&path, pod);
+        }
+        Operator::new(&around).reconcile().await;
+    }
+    let mut after = around.api.store().all("pods");
+    after.retain(|name, pod| before[name]["metadata"]["uid"] != pod["metadata"]["uid"]);
+    after.len()
+}
+
+#[tokio::test]
+async fn restart_of_the_operator_does_not_restart_the_wait_for_a_ready_pod() {
+    assert_eq!(pods_updated_by_restarting_operators(601).await, 3);
+    assert_eq!(pods_updated_by_restarting_operators(0).await, 1);
 }
 
 #[tokio::test]
