@@ -34,6 +34,7 @@ mod fit;
 mod ids;
 mod keyspace;
 mod manifest;
+mod message;
 mod observed;
 mod plan;
 mod platform;

@@ -12,15 +12,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ClusterId, ClusterUuid, DirectoryId, MemberId, Slot, SlotUid, UnixMs, VolumeUid};
+use crate::message::shorten;
 
 const REQUESTS_MAX: usize = 10;
 
 /// The longest token of a request, in characters.
 const TOKEN_LENGTH_MAX: usize = 128;
 
-/// Truncates a text to `length_max` characters, so that the API server accepts it.
-fn cut(text: &str, length_max: usize) -> String {
-    text.chars().take(length_max).collect()
+/// Truncates a token, so that the API server accepts it.
+fn cut_token(token: &str) -> String {
+    token.chars().take(TOKEN_LENGTH_MAX).collect()
 }
 
 /// The records of one cluster. The empty record is a valid state of every protocol (H11).
@@ -393,8 +394,8 @@ impl Recovery {
     pub fn bounded(&self) -> Recovery {
         let evidence = self.evidence.iter().take(16);
         Recovery {
-            evidence: evidence.map(|text| cut(text, 1024)).collect(),
-            token: cut(&self.token, TOKEN_LENGTH_MAX),
+            evidence: evidence.map(|text| shorten(text, 1024)).collect(),
+            token: cut_token(&self.token),
             ..self.clone()
         }
     }
@@ -428,8 +429,8 @@ impl Record {
     pub fn remember(&mut self, request: &str, token: &str, result: String, at: UnixMs) {
         self.requests.push(PastRequest {
             request: request.to_owned(),
-            token: cut(token, TOKEN_LENGTH_MAX),
-            result: cut(&result, 512),
+            token: cut_token(token),
+            result: shorten(&result, 512),
             at,
         });
         let surplus = self.requests.len().saturating_sub(REQUESTS_MAX);

@@ -9,6 +9,7 @@ use crate::crd::{
 };
 use crate::desired::{Asks, Once, RecoverRequest, ReplaceRequest};
 use crate::ids::{MemberId, Slot};
+use crate::message::shorten;
 use std::collections::BTreeMap;
 
 /// The maximum length of a request, in bytes. Valid requests are much shorter.
@@ -129,7 +130,7 @@ pub fn recover(text: &str) -> Result<RecoverRequest, String> {
         })
     };
     parse().ok_or_else(|| {
-        let shown: String = text.chars().take(REQUEST_LENGTH_MAX).collect();
+        let shown = shorten(text, REQUEST_LENGTH_MAX);
         format!(
             "metadata.annotations.{ANNOTATION_RECOVER_QUORUM}: `{shown}` is invalid; use \
              from=<ordinal or auto>,epoch=<epoch of the lost quorum>. Append force=true only if \

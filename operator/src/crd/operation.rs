@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{DirectoryId, MemberId, Slot, SlotUid, UnixMs, VolumeUid};
+use crate::message::shorten;
 use crate::record::{
     Abort, ExpandVolumes, Hibernate, Newcomer, Operation, OperationKind, Replace, Restart,
     ScaleDown, ScaleUp, TransferAttempt, Update,
@@ -255,7 +256,7 @@ impl From<OperationStatus> for Row {
                 member_id: Some(replace.old_member),
                 pod_uid: replace.old_life,
                 claim_uid: replace.old_volume,
-                evidence: Some(replace.evidence.chars().take(1024).collect()),
+                evidence: Some(shorten(&replace.evidence, 1024)),
                 ..row
                     .with_newcomer(replace.newcomer, replace.abort)
                     .with_transfer(replace.transfer)

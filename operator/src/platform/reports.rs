@@ -8,6 +8,7 @@ use quorate_api::backup::v1::{Health, State};
 
 use crate::crd::{BackupHealth, BackupStatus, RestoreState};
 use crate::ids::UnixMs;
+use crate::message::shorten;
 use crate::observed::RestoreView;
 use crate::record::RestorePoint;
 
@@ -75,7 +76,7 @@ pub(super) fn restore(progress: pb::RestoreProgress) -> RestoreView {
 /// Trims and truncates a text for use inside a sentence. Returns `None` if it is empty.
 pub(super) fn text(text: &str) -> Option<String> {
     let text = text.trim().trim_end_matches('.');
-    (!text.is_empty()).then(|| text.chars().take(TEXT_LENGTH_MAX).collect())
+    (!text.is_empty()).then(|| shorten(text, TEXT_LENGTH_MAX))
 }
 
 fn revision(revision: i64) -> Option<i64> {

@@ -11,6 +11,7 @@ use super::Inputs;
 use super::conditions::noted;
 use crate::crd::ANNOTATION_RECOVER_QUORUM;
 use crate::ids::{MemberId, Slot};
+use crate::message::shorten;
 use crate::observed::LifeState;
 use crate::plan::{Facts, Reason, has_lost_its_data, quorum, what_is_known};
 use crate::record::OperationKind;
@@ -43,7 +44,7 @@ pub(super) fn lost_quorum(facts: &Facts, inputs: &Inputs) -> Option<String> {
     // Truncate the descriptions, so that the remedy at the end is never cut off.
     let words: Vec<String> = found
         .into_iter()
-        .map(|(_, words)| words.chars().take(WORDS_MAX).collect())
+        .map(|(_, words)| shorten(&words, WORDS_MAX))
         .collect();
     let remedy = remedy(facts, inputs, &voters);
     Some(format!(

@@ -12,6 +12,7 @@ use super::conditions::{
 use super::{Inputs, evidence, pending, placement, quorum_state, restore, room, steps};
 use crate::condition::{Reason, Truth};
 use crate::ids::MemberId;
+use crate::message::shorten;
 use crate::observed::{AuthView, Seen};
 use crate::plan::{Facts, Note, Step, is_move};
 use crate::record::OperationKind;
@@ -381,10 +382,8 @@ fn advice(warnings: &[String]) -> String {
     if warnings.is_empty() {
         return String::new();
     }
-    let shown = warnings.iter().take(WARNINGS_SHOWN_MAX).map(|warning| {
-        let words = warning.trim_end_matches('.').chars();
-        words.take(WARNING_SHOWN_MAX).collect::<String>()
-    });
+    let first = warnings.iter().take(WARNINGS_SHOWN_MAX);
+    let shown = first.map(|warning| shorten(warning.trim_end_matches('.'), WARNING_SHOWN_MAX));
     let mut text = format!(" Warnings: {}", shown.collect::<Vec<_>>().join("; "));
     let more = warnings.len().saturating_sub(WARNINGS_SHOWN_MAX);
     if more > 0 {

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::crd::MEMBER_CONTAINER;
 use crate::ids::UnixMs;
+use crate::message::shorten;
 use crate::observed::{LifeState, Pending};
 
 /// A run of this length ends a series of crashes. The kubelet resets its backoff after the same
@@ -179,7 +180,7 @@ fn last_log_line(message: &str) -> String {
         (Some(what), None) => what.to_owned(),
         (None, _) => last.to_owned(),
     };
-    words.chars().take(LAST_WORDS_MAX).collect()
+    shorten(&words, LAST_WORDS_MAX)
 }
 
 #[cfg(test)]
@@ -197,6 +198,7 @@ mod tests {
             "quorate node: no such flag"
         );
         assert_eq!(last_log_line(""), "");
-        assert_eq!(last_log_line(&"x".repeat(4096)).len(), LAST_WORDS_MAX);
+        let long = last_log_line(&"x".repeat(4096));
+        assert_eq!(long.chars().count(), LAST_WORDS_MAX);
     }
 }

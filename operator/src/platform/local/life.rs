@@ -16,6 +16,7 @@ use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{SlotUid, UnixMs, VolumeUid};
+use crate::message::shorten;
 use crate::observed::Death;
 
 use super::process::Process;
@@ -358,7 +359,7 @@ fn last_line(path: &Path) -> Option<String> {
     file.take(4096).read_to_end(&mut tail).ok()?;
     let text = String::from_utf8_lossy(&tail);
     let line = text.lines().rev().find(|line| !line.trim().is_empty())?;
-    Some(line.trim().chars().take(SHOWN_MAX).collect())
+    Some(shorten(line.trim(), SHOWN_MAX))
 }
 
 #[cfg(test)]
