@@ -87,11 +87,11 @@ pub fn without_lease<T>(
     result.and_then(|value| restored.map(|()| value))
 }
 
-/// Kills every operator at random moments until it is told to stop.
+/// Kills every operator at random moments until it is stopped or dropped.
 pub struct Killer {
     stop: Arc<AtomicBool>,
     kills: Arc<AtomicUsize>,
-    thread: JoinHandle<Result<()>>,
+    thread: Option<JoinHandle<Result<()>>>,
 }
 
 impl Killer {
@@ -118,7 +118,7 @@ impl Killer {
         Ok(Self {
             stop,
             kills,
-            thread,
+            thread: Some(thread),
         })
     }
 
@@ -127,11 +127,22 @@ impl Killer {
     }
 
     /// Stops killing, waits for a ready operator, and returns the number of kills.
-    pub fn stop(self) -> Result<usize> {
+    pub fn stop(mut self) -> Result<usize> {
+        self.join()?;
+        Ok(self.kills())
+    }
+
+    fn join(&mut self) -> Result<()> {
         self.stop.store(true, Ordering::Relaxed);
-        let ended = self.thread.join();
-        ended.map_err(|_| anyhow!("the thread that kills operators panicked"))??;
-        Ok(self.kills.load(Ordering::Relaxed))
+        let ended = self.thread.take().map_or(Ok(Ok(())), JoinHandle::join);
+        ended.map_err(|_| anyhow!("the thread that kills operators panicked"))?
+    }
+}
+
+impl Drop for Killer {
+    fn drop(&mut self) {
+        // The scenario has failed, and reports its own error. The next one needs the operator.
+        self.join().ok();
     }
 }
 
