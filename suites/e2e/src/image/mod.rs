@@ -13,14 +13,13 @@ mod dockerfile;
 mod libraries;
 mod roots;
 
-pub use libraries::program_of_the_tests;
-
 use anyhow::{Context, Result, bail};
 use archive::{File, Image};
 use clap::{Args, ValueEnum};
 use quorate_support::releases::Release;
 use quorate_support::{notices, shell, static_binary};
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
 /// The user and group of the process. `runAsNonRoot` requires numeric IDs.
 pub const USER: &str = "65532:65532";
@@ -106,6 +105,18 @@ impl Options {
     }
 }
 
+/// The binary in the image that this process has built.
+static PACKED: OnceLock<PathBuf> = OnceLock::new();
+
+/// Returns the binary that scenarios run outside of containers, for example as the API server's
+/// store. It is the one in the image, or the one of the tests if no scenario needs an image.
+pub fn program() -> Result<PathBuf> {
+    match PACKED.get() {
+        Some(program) => Ok(program.clone()),
+        None => Ok(libraries::program_of_the_tests()?.0),
+    }
+}
+
 /// Builds the image and returns the path of the archive.
 pub fn build(options: &Options) -> Result<PathBuf> {
     let (program, libraries) = match options.profile {
@@ -143,6 +154,7 @@ pub fn build(options: &Options) -> Result<PathBuf> {
         image.files.push(roots::notice()?);
     }
     archive::write(&image, &output)?;
+    PACKED.get_or_init(|| program);
     let size = std::fs::metadata(&output)?.len() as f64 / 1e6;
     println!("image {name}: {} ({size:.1} MB)", output.display());
     Ok(output)
@@ -197,7 +209,10 @@ fn image(name: &str, version: &str, program: Vec<u8>) -> Image {
 fn compile() -> Result<PathBuf> {
     let program = shell::target().join("image/quorate");
     std::fs::create_dir_all(shell::target().join("image"))?;
-    std::fs::copy(static_binary::compile()?, &program)?;
+    // Another run may be executing the file, which then can be replaced but not written.
+    let fresh = program.with_extension(std::process::id().to_string());
+    std::fs::copy(static_binary::compile()?, &fresh)?;
+    std::fs::rename(fresh, &program)?;
     Ok(program)
 }
 

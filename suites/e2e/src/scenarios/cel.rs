@@ -36,7 +36,7 @@ pub fn rules(kube: &Kube) -> Result<()> {
                 ));
             }
         }
-        let program = image::program_of_the_tests()?.0;
+        let program = image::program()?;
         let new = cases().filter(|case| case.before.is_none());
         let known = new.flat_map(|case| [(case.accepted, true), (case.refused, false)]);
         for (patch, is_valid) in known.chain(schema_cases()) {

@@ -79,9 +79,7 @@ fn put_from_outside(cluster: &Cluster, address: &str) -> Result<()> {
          done; \"$0\" put a b --endpoints https://{endpoint} --cacert ca.crt --cert tls.crt --key tls.key"
     );
     let mut command = cluster.kube().command("sh");
-    command
-        .args(["-ec", &script])
-        .arg(image::program_of_the_tests()?.0);
+    command.args(["-ec", &script]).arg(image::program()?);
     let output = command
         .current_dir(cluster.kube().run().join("tmp"))
         .output()?;

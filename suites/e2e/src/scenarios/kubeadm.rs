@@ -201,7 +201,7 @@ fn prepare(kube: &Kube) -> Result<()> {
     let kubeadm = conda::program("kubernetes-node", versions::KUBERNETES, "kubeadm")?;
     let links = [
         ("kubeadm", kubeadm.context("kubeadm is not available")?),
-        ("quorate", image::program_of_the_tests()?.0),
+        ("quorate", image::program()?),
         ("etcdutl", etcd::etcdutl()?),
         ("deploy", shell::root().join("deploy")),
     ];

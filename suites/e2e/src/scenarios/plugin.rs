@@ -30,7 +30,7 @@ impl<'a> Plugin<'a> {
         let kube = cluster.kube();
         let link = kube.run().join("tmp").join("kubectl-quorate");
         if !link.exists() {
-            std::os::unix::fs::symlink(image::program_of_the_tests()?.0, link)?;
+            std::os::unix::fs::symlink(image::program()?, link)?;
         }
         Ok(Self {
             kube,

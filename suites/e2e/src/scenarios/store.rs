@@ -57,7 +57,7 @@ pub fn on_quorate(outer: &Kube, work: fn(&Kube) -> Result<()>) -> Result<()> {
     let program = if outer.run().options()?.on_quorate {
         outer.run().join("quorate")
     } else {
-        image::program_of_the_tests()?.0
+        image::program()?
     };
     let started = up::start(&up::Options {
         store: Some(program),

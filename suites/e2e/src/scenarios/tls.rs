@@ -309,7 +309,7 @@ pub(super) struct Client(String);
 
 impl Client {
     pub(super) fn new() -> Result<Client> {
-        let (program, _) = image::program_of_the_tests()?;
+        let program = image::program()?;
         Ok(Client(program.to_string_lossy().into_owned()))
     }
 
