@@ -94,12 +94,13 @@ fn go_file(file: &str) -> Result<()> {
         unformatted.is_empty(),
         "{file} is not formatted: run `gofmt -w {file}`"
     );
+    // With the flag of the builds, `go vet` reuses their compiled dependencies.
+    let vet = |module: &Path| go::run(module, &["vet", "-mod=readonly", "-trimpath", "."]);
     let mut inside = directory
         .ancestors()
         .take_while(|it| it.starts_with(shell::root()));
     if inside.any(|it| it.join("go.mod").exists()) {
-        // With the flag of the builds, it reuses their compiled dependencies.
-        return go::run(directory, &["vet", "-mod=readonly", "-trimpath", "."]).map(drop);
+        return vet(directory).map(drop);
     }
     // `go vet` needs a module, so copy a standalone Go file into a temporary one.
     let module = shell::target().join("lint/go");
@@ -107,9 +108,7 @@ fn go_file(file: &str) -> Result<()> {
     std::fs::write(module.join("go.mod"), "module lint\n\ngo 1.26\n")?;
     std::fs::copy(&path, module.join("main.go"))?;
     go::run(&module, &["mod", "tidy"])?;
-    go::run(&module, &["vet", "."])
-        .with_context(|| file.to_owned())
-        .map(drop)
+    vet(&module).with_context(|| file.to_owned()).map(drop)
 }
 
 /// TypeScript files are type-checked by `cargo xtask console check`.

@@ -87,7 +87,9 @@ impl Go {
         let output = Command::new(&self.program)
             .args(args)
             .current_dir(dir)
-            .envs([("CGO_ENABLED", "0"), ("GOFLAGS", "-mod=mod")])
+            .env("CGO_ENABLED", "0")
+            // The programs are stripped, so their debug information would only cost time.
+            .env("GOFLAGS", "-mod=mod -gcflags=all=-dwarf=false")
             // The compiler is faster when it collects garbage less often.
             .env("GOGC", "400")
             .envs([("GOTOOLCHAIN", self.toolchain), ("GOWORK", "off")])
