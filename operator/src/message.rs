@@ -1,6 +1,6 @@
 //! Limits the length of the messages in a status or an event.
 
-/// Returns at most `length_max` characters of a message. An ellipsis shows that the rest is missing.
+/// Returns at most `length_max` characters of a message. An ellipsis marks a cut.
 pub(crate) fn shorten(message: &str, length_max: usize) -> String {
     if message.chars().count() <= length_max {
         return message.to_owned();

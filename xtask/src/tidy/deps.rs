@@ -208,6 +208,7 @@ const ONLY_IN_ENV: &[&str] = &[
 const OPERATOR: &[&str] = &[
     "ids",
     "condition",
+    "message",
     "quantity",
     "seen",
     "record",
