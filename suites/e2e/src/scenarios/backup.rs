@@ -43,6 +43,8 @@ pub fn restore_and_promote(kube: &Kube) -> Result<()> {
     report(&format!("restored to {second}"));
 
     let standby = start_standby(&setup)?;
+    // The standby can notice the new timeline before the restored cluster has converged.
+    standby.expect_warnings()?;
     lose(cluster)?;
     let cluster = restore_while_the_operator_is_killed(&setup)?;
     expect_keys(&cluster, &["early", "restored"])?;
@@ -244,7 +246,6 @@ fn report_a_cluster_that_starts_empty(setup: &Setup) -> Result<()> {
 
 /// Checks that a standby follows its restored source cluster only after the spec selects it.
 fn choose_the_new_timeline(standby: &Cluster, source: &Cluster) -> Result<()> {
-    standby.expect_warnings()?;
     let wait_for_reason = |reason: &str| {
         wait_for_status(standby, &format!("the reason is {reason}"), |object| {
             condition(object, "Ready")["reason"] == reason
