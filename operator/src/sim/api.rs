@@ -68,6 +68,8 @@ pub struct Store {
     pub blind: Option<&'static str>,
     /// The resource type whose writes are rejected, as if by an admission policy or a quota.
     pub refused: Option<&'static str>,
+    /// The resource type whose CRD is not installed.
+    pub uninstalled: Option<&'static str>,
     /// Verb and resource of every call.
     pub calls: BTreeSet<(String, String)>,
     /// The API server's current time, in seconds since 1970.
@@ -175,6 +177,9 @@ impl Store {
             .map_or(String::new(), |sub| format!("/{sub}"));
         let resource = format!("{}{sub}", to.resource);
         self.calls.insert((verb.to_owned(), resource));
+        if self.uninstalled == Some(to.resource.as_str()) {
+            return Some((404, json!("404 page not found")));
+        }
         let reads = method == Method::GET;
         if reads && self.blind == Some(to.resource.as_str()) {
             return None;

@@ -243,6 +243,10 @@ fn refusal(facts: &Facts, inputs: &Inputs) -> Option<Explanation> {
     }
     let stands = |note: &&Note| note.reason.needs_somebody();
     if let Some(note) = inputs.plan.notes.iter().find(stands) {
+        // A certificate is missing for as long as the step that requests it fails.
+        let cause = noted(inputs, &[Reason::StepFailed]);
+        let cause = cause.filter(|_| note.reason == Reason::CertificatesMissing);
+        let note = cause.unwrap_or(note);
         return Some((note.reason, note.message.clone()));
     }
     if quorum_state(facts, inputs) == Truth::True

@@ -46,6 +46,23 @@ pub(super) async fn call<T>(
     }
 }
 
+/// Like [`call`], for a kind whose CRD may be missing. Returns `None` if nothing is found.
+///
+/// Without the CRD, the response is a 404 in plain text, which the client library does not
+/// recognize. For a built-in kind, such a response is not from the API server, and proves nothing.
+pub(super) async fn call_optional<T>(
+    doing: &str,
+    request: impl Future<Output = Result<T, kube::Error>>,
+) -> Result<Option<T>, Error> {
+    let optional = async {
+        match request.await {
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
+            answer => answer.map(Some),
+        }
+    };
+    call(doing, optional).await
+}
+
 /// Classifies a client error. A conflict means that the state has changed, and is not a fault.
 pub(super) fn failed(doing: &str, error: &kube::Error) -> Error {
     match error {

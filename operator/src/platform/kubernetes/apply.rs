@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::Error;
-use super::access::{call, failed};
+use super::access::{call, call_optional, failed};
 use super::claim_metadata;
 use super::claims::{self, RETAINED_FROM};
 use super::names::{ANNOTATION_OWN_UID, FIELD_MANAGER, Names, PodAddresses};
@@ -213,17 +213,17 @@ impl Kubernetes {
             .validation_strict();
         let change = Patch::Apply(body);
         let write = api.patch(&wanted.name, &params, &change);
-        let written = call(&format!("{} cannot be applied", wanted.id), write).await;
-        let written = written.map_err(|error| match error {
+        let doing = format!("{} cannot be applied", wanted.id);
+        let written = match wanted.resource.group.as_str() {
             // Applying creates a missing object, so "not found" means that its CRD is missing.
-            Error::Conflict(why) if wanted.resource.group == ISSUER_GROUP => {
+            ISSUER_GROUP => call_optional(&doing, write).await?.ok_or_else(|| {
                 Error::Refused(format!(
-                    "{why}. Is cert-manager installed? Install it, or choose another \
-                     spec.tls.*.mode"
+                    "{doing}: its CRD is missing. Is cert-manager installed? Install it, or \
+                     choose another spec.tls.*.mode"
                 ))
-            }
-            error => error,
-        })?;
+            })?,
+            _ => call(&doing, write).await?,
+        };
         let version = written.metadata.resource_version.unwrap_or_default();
         let digest = wanted.digest.clone();
         self.applied.insert(wanted.id.clone(), (digest, version));

@@ -8,10 +8,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::Value;
 
-use super::access::call;
+use super::access::{call, call_optional};
 use super::apply::{is_left, is_ours, set_id};
 use super::names::Names;
-use super::objects::{self, INPUTS, Inputs, Object, Set};
+use super::objects::{self, INPUTS, ISSUER_GROUP, Inputs, Object, Set};
 use super::platform::{Kubernetes, LiveObjects};
 use super::unused::Pods;
 use super::{Error, drift, template, tls};
@@ -244,7 +244,10 @@ pub(super) async fn read_objects(
     let reads = rendered.iter().map(|object| async move {
         let api = object.api(client, namespace);
         let doing = format!("{} cannot be read", object.id);
-        let live = call(&doing, api.get_opt(&object.name)).await?;
+        let live = match object.resource.group.as_str() {
+            ISSUER_GROUP => call_optional(&doing, api.get(&object.name)).await?,
+            _ => call(&doing, api.get_opt(&object.name)).await?,
+        };
         Ok::<_, Error>((object.id.clone(), live))
     });
     let mut found = BTreeMap::new();

@@ -16,6 +16,7 @@ mod keyspaces;
 mod limits;
 mod marks;
 mod objects;
+mod optional_crds;
 mod orphans;
 mod passes;
 mod placement;

@@ -3,7 +3,7 @@
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 
-use super::super::access::call;
+use super::super::access::call_optional;
 use super::super::tls::Secrets;
 use super::super::{Error, Kubernetes};
 use crate::certificates::ANNOTATION_DROP_CA;
@@ -22,10 +22,11 @@ impl Kubernetes {
         let is_in_pool = cluster.spec.tls.client.authority_secret_name.is_some();
         let api: Api<KvKeyspace> = Api::namespaced(self.client.clone(), &self.namespace);
         let params = ListParams::default();
-        let mut all = match call("the KvKeyspaces cannot be listed", api.list(&params)).await {
-            Ok(list) => list.items,
+        let listed = call_optional("the KvKeyspaces cannot be listed", api.list(&params)).await;
+        let mut all = match listed {
+            Ok(Some(list)) => list.items,
             // The CRD is not installed, or this installation manages only clusters.
-            Err(Error::Conflict(_)) => Vec::new(),
+            Ok(None) => Vec::new(),
             Err(Error::Forbidden(_)) if !is_in_pool => Vec::new(),
             Err(error) => return Err(error),
         };

@@ -1,0 +1,31 @@
+//! Tests of a Kubernetes that lacks the CRD of KvKeyspace, or that of cert-manager.
+
+use serde_json::json;
+
+use super::passes::{Operator, delete, message, names, serving};
+use super::sets::{Around, apply_cluster_with};
+
+#[tokio::test]
+async fn cluster_is_deleted_without_the_crd_of_keyspaces() {
+    let around = Around::new().await;
+    around.api.store().uninstalled = Some("kvkeyspaces");
+    let mut operator = serving(&around, 1).await;
+    delete(&around);
+    operator.passes(20).await;
+    around.settle();
+    assert_eq!(names(&around, "kvclusters"), Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn status_says_that_cert_manager_is_not_installed() {
+    let around = Around::new().await;
+    around.api.store().uninstalled = Some("certificates");
+    let client = json!({"mode": "CertManager", "issuerRef": {"name": "corporate"}});
+    apply_cluster_with(&around, 1, &json!({"client": client}));
+    let mut operator = Operator::new(&around);
+    for _ in 0..25 {
+        operator.try_pass().await;
+    }
+    let said = message(&around, "Ready");
+    assert!(said.contains("Is cert-manager installed?"), "{said}");
+}
