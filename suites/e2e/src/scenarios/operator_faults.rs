@@ -83,7 +83,7 @@ pub fn without_lease<T>(
     // Scale the Deployment directly, because the chart rejects this unsafe configuration.
     chart::scale_operator(kube, operators)?;
     let result = work();
-    let restored = chart::upgrade(kube, &[]);
+    let restored = chart::upgrade(kube, &["leaderElection.enabled=true"]);
     result.and_then(|value| restored.map(|()| value))
 }
 
