@@ -7,10 +7,8 @@ use super::{Observed, credentials_name, placed};
 use crate::condition::{Truth, Type};
 use crate::crd::{ConditionStatus, KvKeyspace, KvKeyspaceStatus, PartitionStatus};
 use crate::ids::UnixMs;
+use crate::message::{CONDITION_LENGTH_MAX, shorten};
 use crate::quantity::show_bytes;
-
-/// The schema's limit for the message of a condition.
-const MESSAGE_BYTES_MAX: usize = 2_048;
 
 /// Returns the status, and the reason of its condition `Ready`.
 pub fn status(
@@ -21,8 +19,8 @@ pub fn status(
 ) -> (KvKeyspaceStatus, Reason) {
     let before = keyspace.status.clone().unwrap_or_default();
     let places = placed(keyspace, observed);
-    let (reason, mut message) = summary(keyspace, plan, &places, observed);
-    message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
+    let (reason, message) = summary(keyspace, plan, &places, observed);
+    let message = shorten(&message, CONDITION_LENGTH_MAX);
     let api_server_flags = api_server_flags(keyspace, &places);
     let partitions = match reason {
         // An invalid spec may omit partitions that exist, so keep those in the status.

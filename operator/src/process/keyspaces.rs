@@ -192,7 +192,7 @@ async fn publish(
     let event = Event {
         type_,
         reason: reason.to_owned(),
-        note: Some(noted(note.to_owned())),
+        note: Some(noted(note)),
         action: "Reconcile".to_owned(),
         secondary: None,
     };

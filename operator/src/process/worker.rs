@@ -15,6 +15,7 @@ use super::http::{Board, on};
 use super::queue::{Ended, Key};
 use crate::crd::KvCluster;
 use crate::ids::Slot;
+use crate::message::shorten_to_bytes;
 use crate::plan::Step;
 use crate::platform::kubernetes::events::{self, Notice};
 use crate::platform::kubernetes::{Clock, Error, Kubernetes};
@@ -182,7 +183,7 @@ impl Worker {
             namespace: Some(self.key.namespace.clone()),
             ..ObjectReference::default()
         });
-        let note = noted(said.text(&self.key.name));
+        let note = noted(&said.text(&self.key.name));
         let fresh = || {
             let recorder = Recorder::new(tools.client.clone(), tools.reporter.clone());
             (note.clone(), recorder)
@@ -216,10 +217,9 @@ impl Worker {
     }
 }
 
-/// Truncates a note to the API's limit. It may quote user input, so it cuts between characters.
-pub(super) fn noted(mut text: String) -> String {
-    text.truncate(text.floor_char_boundary(NOTE_BYTES_MAX));
-    text
+/// Shortens an event's note to the API's limit.
+pub(super) fn noted(text: &str) -> String {
+    shorten_to_bytes(text, NOTE_BYTES_MAX)
 }
 
 /// Formats a step for the log. A recorded operation is shortened to its kind and ordinal.
@@ -250,14 +250,14 @@ mod tests {
     #[test]
     fn event_note_is_cut_to_the_limit_in_bytes() {
         for letter in ["x", "ß", "数", "𝄞"] {
-            let note = noted(letter.repeat(2_000));
+            let note = noted(&letter.repeat(2_000));
             assert!(
                 note.len() <= NOTE_BYTES_MAX,
                 "{letter}: {} bytes",
                 note.len()
             );
-            assert!(note.len() > NOTE_BYTES_MAX - 4 && note.ends_with(letter));
+            assert!(note.len() > NOTE_BYTES_MAX - 4 && note.ends_with(&format!("{letter}…")));
         }
-        assert_eq!(noted("short".to_owned()), "short");
+        assert_eq!(noted("short"), "short");
     }
 }

@@ -11,7 +11,7 @@ use crate::certificates::Encryption;
 use crate::condition::{Reason, Truth, Type};
 use crate::crd::{ANNOTATION_ROTATE_CERTIFICATES, ConditionStatus, KvClusterStatus};
 use crate::ids::{MemberId, Slot, UnixMs};
-use crate::message::shorten;
+use crate::message::{CONDITION_LENGTH_MAX, shorten};
 use crate::observed::{
     InstanceView, LifeState, NodeState, NotServing, Observed, Pending, Role, Seen,
 };
@@ -102,7 +102,7 @@ fn finish(
                 type_: type_.name().to_owned(),
                 status: finding.status.name().to_owned(),
                 reason: finding.reason.name().to_owned(),
-                message: shorten(&finding.message, 2048),
+                message: shorten(&finding.message, CONDITION_LENGTH_MAX),
                 last_transition_time: unchanged
                     .map_or(observed.now, |last| last.last_transition_time),
                 observed_generation: Some(observed.object.generation),
