@@ -243,10 +243,13 @@ fn refusal(facts: &Facts, inputs: &Inputs) -> Option<Explanation> {
     }
     let stands = |note: &&Note| note.reason.needs_somebody();
     if let Some(note) = inputs.plan.notes.iter().find(stands) {
-        // A certificate is missing for as long as the step that requests it fails.
-        let cause = noted(inputs, &[Reason::StepFailed]);
-        let cause = cause.filter(|_| note.reason == Reason::CertificatesMissing);
-        let note = cause.unwrap_or(note);
+        // The failed step may be the one that requests the missing certificate.
+        if note.reason == Reason::CertificatesMissing
+            && let Some(failed) = noted(inputs, &[Reason::StepFailed])
+        {
+            let message = format!("{} {}", failed.message, note.message);
+            return Some((failed.reason, message));
+        }
         return Some((note.reason, note.message.clone()));
     }
     if quorum_state(facts, inputs) == Truth::True
