@@ -70,6 +70,8 @@ pub struct Store {
     pub refused: Option<&'static str>,
     /// The resource type whose CRD is not installed.
     pub uninstalled: Option<&'static str>,
+    /// The resource type for which a proxy returns 404, although its CRD is installed.
+    pub misrouted: Option<&'static str>,
     /// Verb and resource of every call.
     pub calls: BTreeSet<(String, String)>,
     /// The API server's current time, in seconds since 1970.
@@ -154,6 +156,12 @@ impl Api {
 }
 
 impl Store {
+    fn discovery(&self) -> Value {
+        let kinds = ["kvclusters", "kvkeyspaces"].into_iter();
+        let installed = kinds.filter(|name| self.uninstalled != Some(name));
+        json!({"resources": Vec::from_iter(installed.map(|name| json!({"name": name})))})
+    }
+
     fn serve(
         &mut self,
         method: &Method,
@@ -161,6 +169,9 @@ impl Store {
         query: &str,
         body: &[u8],
     ) -> Option<(u16, Value)> {
+        if path == "/apis/quorate.dev/v1alpha1" {
+            return Some((200, self.discovery()));
+        }
         let to = target(path);
         let body: Value = serde_json::from_slice(body).unwrap_or(Value::Null);
         let verb = match (method.as_str(), &to.name) {
@@ -177,7 +188,7 @@ impl Store {
             .map_or(String::new(), |sub| format!("/{sub}"));
         let resource = format!("{}{sub}", to.resource);
         self.calls.insert((verb.to_owned(), resource));
-        if self.uninstalled == Some(to.resource.as_str()) {
+        if [self.uninstalled, self.misrouted].contains(&Some(to.resource.as_str())) {
             return Some((404, json!("404 page not found")));
         }
         let reads = method == Method::GET;

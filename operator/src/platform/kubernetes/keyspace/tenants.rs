@@ -1,9 +1,9 @@
 //! Finds the keyspaces that keep a cluster from being deleted, leaving its pool or dropping a CA.
 
 use kube::api::ListParams;
-use kube::{Api, ResourceExt as _};
+use kube::{Api, Resource as _, ResourceExt as _};
 
-use super::super::access::call_optional;
+use super::super::access::{call, call_optional};
 use super::super::tls::Secrets;
 use super::super::{Error, Kubernetes};
 use crate::certificates::ANNOTATION_DROP_CA;
@@ -12,6 +12,8 @@ use crate::crd::{KvCluster, KvKeyspace};
 use crate::keyspace::uses;
 use crate::seen::Seen;
 use crate::validate::FieldError;
+
+const LIST_FAILED: &str = "the KvKeyspaces cannot be listed";
 
 impl Kubernetes {
     /// Returns the KvKeyspaces that have a partition in this cluster, or are about to.
@@ -22,11 +24,13 @@ impl Kubernetes {
         let is_in_pool = cluster.spec.tls.client.authority_secret_name.is_some();
         let api: Api<KvKeyspace> = Api::namespaced(self.client.clone(), &self.namespace);
         let params = ListParams::default();
-        let listed = call_optional("the KvKeyspaces cannot be listed", api.list(&params)).await;
-        let mut all = match listed {
+        let mut all = match call_optional(LIST_FAILED, api.list(&params)).await {
             Ok(Some(list)) => list.items,
-            // The CRD is not installed, or this installation manages only clusters.
-            Ok(None) => Vec::new(),
+            Ok(None) => {
+                self.confirm_missing_crd().await?;
+                Vec::new()
+            }
+            // This installation manages only clusters.
             Err(Error::Forbidden(_)) if !is_in_pool => Vec::new(),
             Err(error) => return Err(error),
         };
@@ -37,6 +41,21 @@ impl Kubernetes {
                 || is_in_pool && is_named && keyspace.metadata.deletion_timestamp.is_none()
         });
         Ok(all)
+    }
+
+    /// Fails unless the API server confirms that it has no KvKeyspaces. A 404 does not prove that,
+    /// because it may come from a proxy.
+    async fn confirm_missing_crd(&self) -> Result<(), Error> {
+        let version = KvKeyspace::api_version(&());
+        let served = call(LIST_FAILED, self.client.list_api_group_resources(&version)).await?;
+        let plural = KvKeyspace::plural(&());
+        if served.resources.iter().any(|kind| kind.name == plural) {
+            return Err(Error::Unanswered(format!(
+                "{LIST_FAILED}: the response is 404, although their CRD is installed. Check any \
+                 proxy in front of the API server"
+            )));
+        }
+        Ok(())
     }
 
     /// Returns the KvKeyspaces that block a cluster's deletion, or none if it is not being deleted.
