@@ -70,9 +70,9 @@ fn status_unchanged_since(pod: &Pod) -> Option<UnixMs> {
     Some(times.max()?.plus(1_000))
 }
 
-/// The earliest time at which each pod is known to have been ready.
+/// The earliest time at which each pod is known to have been ready. `None` before the first pass.
 #[derive(Debug, Default)]
-pub(super) struct ReadySince(BTreeMap<(SlotUid, Option<UnixMs>), UnixMs>);
+pub(super) struct ReadySince(Option<BTreeMap<(SlotUid, Option<UnixMs>), UnixMs>>);
 
 impl ReadySince {
     /// Replaces each pod's reported ready time with one from the API server's clock.
@@ -82,17 +82,23 @@ impl ReadySince {
         pods: Option<&BTreeMap<Slot, Pod>>,
         now: UnixMs,
     ) {
-        let before = std::mem::take(&mut self.0);
+        let before = self.0.take();
+        let after = self.0.insert(BTreeMap::new());
         for (slot, life) in lives.iter_mut().filter(|(_, life)| life.ready) {
             // A different reported time means that the pod became ready again, even if its node's
             // clock is wrong.
             let beginning = (life.uid.clone(), life.ready_since);
-            let first_seen = before.get(&beginning).copied().unwrap_or(now);
-            // This time survives a restart of the operator, which would otherwise wait again.
-            let written = pods.and_then(|pods| status_unchanged_since(pods.get(slot)?));
-            let since = written.map_or(first_seen, |written| written.min(first_seen));
+            let known = match &before {
+                Some(before) => before.get(&beginning).copied(),
+                // A restarted operator would otherwise wait again. Later passes ignore this time,
+                // because it may come from another API server, whose clock is behind.
+                None => pods
+                    .and_then(|pods| status_unchanged_since(pods.get(slot)?))
+                    .map(|written| written.min(now)),
+            };
+            let since = known.unwrap_or(now);
             life.ready_since = Some(since);
-            self.0.insert(beginning, since);
+            after.insert(beginning, since);
         }
     }
 }

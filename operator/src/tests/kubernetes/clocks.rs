@@ -48,11 +48,16 @@ async fn update_does_not_depend_on_the_clock_of_a_node() {
     }
 }
 
-/// Returns how many pods an update restarts if each pass has a new operator, and if the API server
-/// dates each pod's last status `age_s` seconds in the past.
-async fn pods_updated_by_restarting_operators(age_s: i64) -> usize {
+enum Restarts {
+    Never,
+    BeforeEachPass,
+}
+
+/// Returns how many pods an update restarts if the API server dates each pod's last status `age_s`
+/// seconds in the past.
+async fn pods_updated(restarts: Restarts, age_s: i64) -> usize {
     let around = Around::new().await;
-    serving(&around, 3).await;
+    let mut operator = serving(&around, 3).await;
     let before = around.api.store().all("pods");
     let spec = json!({"config": {"election-timeout": "2000"}, "update": {"minReadySeconds": 600}});
     edit(&around, &json!({"spec": spec}));
@@ -70,7 +75,10 @@ async fn pods_updated_by_restarting_operators(age_s: i64) -> usize {
             let path = format!("{}/{name}", collection("pods"));
             around.api.store().put(&path, pod);
         }
-        Operator::new(&around).reconcile().await;
+        if matches!(restarts, Restarts::BeforeEachPass) {
+            operator = Operator::new(&around);
+        }
+        operator.reconcile().await;
     }
     let mut after = around.api.store().all("pods");
     after.retain(|name, pod| before[name]["metadata"]["uid"] != pod["metadata"]["uid"]);
@@ -79,8 +87,13 @@ async fn pods_updated_by_restarting_operators(age_s: i64) -> usize {
 
 #[tokio::test]
 async fn restart_of_the_operator_does_not_restart_the_wait_for_a_ready_pod() {
-    assert_eq!(pods_updated_by_restarting_operators(601).await, 3);
-    assert_eq!(pods_updated_by_restarting_operators(0).await, 1);
+    assert_eq!(pods_updated(Restarts::BeforeEachPass, 601).await, 3);
+    assert_eq!(pods_updated(Restarts::BeforeEachPass, 0).await, 1);
+}
+
+#[tokio::test]
+async fn slow_clock_of_another_api_server_does_not_shorten_the_wait() {
+    assert_eq!(pods_updated(Restarts::Never, APART_S).await, 1);
 }
 
 #[tokio::test]
