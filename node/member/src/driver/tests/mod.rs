@@ -1,8 +1,8 @@
 //! Tests the driver on a disk with injected faults. The test acts as the peers.
 
-mod admission;
 mod disk_jobs;
 pub mod install;
 mod replacement;
 mod sending;
+mod sink;
 mod transfer;
