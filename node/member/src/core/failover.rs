@@ -106,8 +106,18 @@ impl Failover {
 impl Core {
     /// Starts a failover if `peer`, whose process has probably exited, is the leader.
     pub(super) fn peer_down(&mut self, peer: u64) {
-        let leader = MemberId(peer);
-        if self.start_failover(leader) {
+        if self.raft.leader() == Some(MemberId(peer)) {
+            self.exited_leader = self.raft.leader();
+            self.replace_exited_leader();
+        }
+    }
+
+    /// Acts on the report of a leader's exit. Nothing repeats that report, so it is kept while the
+    /// state is being replaced.
+    fn replace_exited_leader(&mut self) {
+        if let Some(leader) = self.exited_leader.take_if(|_| !self.exchanging)
+            && self.start_failover(leader)
+        {
             mark!("failover: the leader is down");
             tracing::warn!(
                 %leader,
@@ -191,6 +201,7 @@ impl Core {
     }
 
     pub(super) fn advance_failover(&mut self) {
+        self.replace_exited_leader();
         self.replace_removed_leader();
         let is_over = self.raft.leader().is_some() || self.exchanging || self.stopping;
         self.failover.take_if(|_| is_over);

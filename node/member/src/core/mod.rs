@@ -177,6 +177,8 @@ pub struct Core {
     /// The peers that receive our messages, and since when.
     connected: BTreeMap<u64, u64>,
     leader: LeaderTracker,
+    /// The leader whose exit has been reported, until this member can act on that.
+    exited_leader: Option<MemberId>,
     failover: Option<Failover>,
     /// Why this member has started its latest election.
     election_cause: ElectionCause,
@@ -236,6 +238,7 @@ impl Core {
             members: store.reader().members().list().into(),
             connected: BTreeMap::new(),
             leader: LeaderTracker::default(),
+            exited_leader: None,
             failover: None,
             election_cause: ElectionCause::Request,
             filter: MessageFilter::default(),

@@ -1,10 +1,14 @@
-//! Tests that a follower replaces a removed leader without waiting for an election timeout.
+//! Tests that a follower replaces a removed or dead leader without an election timeout.
 
 use super::fixture::TestCore;
-use quorate_kv::{Command, MemberOp, Op, RequestId};
+use crate::core::input::Input;
+use quorate_base::env::real::RealDisk;
+use quorate_kv::{Command, MemberOp, Op, RequestId, Store};
 use quorate_raft::{
     Entry, EntryId, LogIndex, MemberId, Membership, Message, Payload, RoleKind, Term,
 };
+use quorate_storage::revision_log::Options;
+use std::sync::Arc;
 
 /// Lets the first peer remove the peer `removed`, and returns the follower's role a turn later.
 fn role_after_removal(removed: usize, commit: u64) -> RoleKind {
@@ -45,4 +49,35 @@ fn follower_keeps_a_leader_whose_removal_is_not_committed() {
 #[test]
 fn follower_keeps_its_leader_when_another_member_is_removed() {
     assert_eq!(role_after_removal(1, 2), RoleKind::Follower);
+}
+
+/// Reports the peer `down` while the follower of the first peer replaces its state. Returns the
+/// follower's role once the new state is open.
+fn role_after_exchange(down: usize) -> RoleKind {
+    let mut lone = TestCore::of(3, 1 << 20);
+    let leader = lone.peers[0];
+    let heartbeat = Message::Heartbeat {
+        commit: LogIndex(1),
+        round: 1,
+    };
+    lone.hear_raft(leader, 2, heartbeat);
+    lone.flush();
+    let before = lone.core.applied();
+    drop(lone.core.begin_exchange());
+    let peer = lone.peers[down];
+    lone.core.input(Input::PeerDown { peer });
+    lone.turn();
+    assert_eq!(lone.core.raft.leader(), Some(MemberId(leader)));
+
+    let disk = Arc::new(RealDisk::new(lone.root.path()));
+    let (store, _) = Store::open(disk, "history", Options::default()).unwrap();
+    assert!(lone.core.exchange_store(store, before).unwrap());
+    lone.turn();
+    lone.core.raft.role()
+}
+
+#[test]
+fn follower_campaigns_after_a_snapshot_if_its_leader_died_meanwhile() {
+    assert_eq!(role_after_exchange(0), RoleKind::PreCandidate);
+    assert_eq!(role_after_exchange(1), RoleKind::Follower);
 }
