@@ -33,7 +33,8 @@ jobs:
         run: grep --fixed-strings --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       # The check of name lookups needs a user namespace.
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      - run: cargo xtask dist --check
+      # Each run trains a different binary, so the one that is published gets the checks again.
+      - run: cargo xtask release-checks dist
       - run: cargo xtask krew --program "$PROGRAM" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
       - name: Push the image
         run: |
