@@ -194,20 +194,12 @@ fn sigterm_ends_a_member_whose_disk_has_stalled() {
     let mut members =
         cluster::Cluster::start_with(&server, dir.path(), free_ports(), flags).unwrap();
     let delay = members.data(0).with_extension("delay");
-    let log_syncs = || {
-        let (_, metrics) = http(members.port(0), "GET", "/metrics", "").unwrap();
-        let is_count = |it: &&str| it.starts_with("etcd_disk_wal_fsync_duration_seconds_count");
-        metrics.lines().find(is_count).unwrap().to_owned()
-    };
-    // Only a stalled sync of the state blocks the shutdown, and it follows that of the Raft log.
-    std::fs::write(&delay, "5000").unwrap();
-    let before = log_syncs();
+    // Only a stalled sync of the state blocks the shutdown.
+    std::fs::write(&delay, format!("{} history", u32::MAX)).unwrap();
     let written = http(members.port(1), "PUT", "/key/a", r#"{"value":"1"}"#);
     assert_eq!(written.unwrap().0, 200);
-    wait_for("the sync of the Raft log", || log_syncs() != before);
-    let stall = members.data(0).with_extension("stall");
-    std::fs::write(&stall, u32::MAX.to_string()).unwrap();
-    std::fs::rename(stall, delay).unwrap();
+    let delayed = delay.with_extension("delayed");
+    wait_for("a stalled sync of the state", || delayed.exists());
     members.terminate(0).unwrap();
     let log = members.log(0);
     assert!(log.contains("has not stopped 20 s after SIGTERM"), "{log}");

@@ -2,11 +2,14 @@
 //
 // A seccomp filter reports fsync and fdatasync to a child process, which lets each call continue
 // when it has waited long enough. The file is read again during the wait, so a stall can be ended.
+// A name after the number limits the delay to that subdirectory. A sync that waits there creates
+// the file DATA_DIR.delayed.
 // If BYTES_PER_US is not 0, the syncs in DATA_DIR also wait for a modeled disk of that bandwidth.
 // Unlike a preloaded library, this also works for Go programs and static binaries.
 
 #define _GNU_SOURCE
 #include <err.h>
+#include <fcntl.h>
 #include <linux/filter.h>
 #include <linux/seccomp.h>
 #include <pthread.h>
@@ -34,14 +37,26 @@ enum { THREADS = 8, STEP_MS = 10, LATENCY_US = 1000, THREAD_IDS = 1 << 22 };
 static int listener;
 static const char *data_dir = "";
 static char delay_path[4096];
+static char delayed_path[4096];
 
-static long delay_ms(void) {
+// Returns whether the file that a call syncs has a path with this prefix.
+static int is_below(const struct seccomp_notif *call, const char *prefix) {
+    char link[64], path[4096] = {0};
+    snprintf(link, sizeof link, "/proc/%u/fd/%d", call->pid, (int)call->data.args[0]);
+    return readlink(link, path, sizeof path - 1) >= 0 && strstr(path, prefix) == path;
+}
+
+static long delay_ms(const struct seccomp_notif *call) {
     long ms = 0;
+    char name[64], directory[4096];
     FILE *file = fopen(delay_path, "r");
-    if (file != NULL) {
-        if (fscanf(file, "%ld", &ms) != 1) ms = 0;
-        fclose(file);
-    }
+    if (file == NULL) return 0;
+    int fields = fscanf(file, "%ld %63s", &ms, name);
+    fclose(file);
+    if (fields < 2) return ms;
+    snprintf(directory, sizeof directory, "%s/%s/", data_dir, name);
+    if (!is_below(call, directory)) return 0;
+    close(creat(delayed_path, 0600));
     return ms;
 }
 
@@ -59,13 +74,11 @@ static long newly_written(unsigned thread) {
 }
 
 // Waits until a disk with one queue has written what this thread and the threads before it wrote.
-static void wait_for_disk(unsigned thread, int descriptor, long bytes_per_us) {
+static void wait_for_disk(const struct seccomp_notif *call, long bytes_per_us) {
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
     static long idle_us;
-    char link[64], path[4096] = {0};
-    long bytes = newly_written(thread);
-    snprintf(link, sizeof link, "/proc/%u/fd/%d", thread, descriptor);
-    if (readlink(link, path, sizeof path - 1) < 0 || strstr(path, data_dir) != path) return;
+    long bytes = newly_written(call->pid);
+    if (!is_below(call, data_dir)) return;
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
     long now_us = now.tv_sec * 1000000 + now.tv_nsec / 1000;
@@ -81,8 +94,10 @@ static void *supervise(void *unused) {
         struct seccomp_notif call = {0};
         // These calls fail if the waiting thread was interrupted. It then repeats its sync.
         if (ioctl(listener, SECCOMP_IOCTL_NOTIF_RECV, &call) != 0) continue;
-        for (long waited_ms = 0; waited_ms < delay_ms(); waited_ms += STEP_MS) usleep(1000 * STEP_MS);
-        if (BYTES_PER_US > 0) wait_for_disk(call.pid, call.data.args[0], BYTES_PER_US);
+        for (long waited_ms = 0; waited_ms < delay_ms(&call); waited_ms += STEP_MS) {
+            usleep(1000 * STEP_MS);
+        }
+        if (BYTES_PER_US > 0) wait_for_disk(&call, BYTES_PER_US);
         struct seccomp_notif_resp go_on = {.id = call.id, .flags = SECCOMP_USER_NOTIF_FLAG_CONTINUE};
         ioctl(listener, SECCOMP_IOCTL_NOTIF_SEND, &go_on);
     }
@@ -94,6 +109,7 @@ int main(int argc, char **argv) {
         if (strncmp(argv[at], "--data-dir=", 11) == 0) data_dir = argv[at] + 11;
     }
     snprintf(delay_path, sizeof delay_path, "%s.delay", data_dir);
+    snprintf(delayed_path, sizeof delayed_path, "%s.delayed", data_dir);
     struct sock_filter rules[] = {
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
         BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_fsync, 2, 0),
