@@ -238,18 +238,20 @@ fn refusal(facts: &Facts, inputs: &Inputs) -> Option<Explanation> {
         let message = format!("{invalid}\nThe last valid spec stays in effect.");
         return Some((Reason::InvalidSpec, message));
     }
-    if let Some(said) = failing(inputs) {
-        return Some(said);
+    let failed = failing(inputs);
+    // A failed step may be the one that requests the missing certificate, so report both.
+    if let Some(missing) = noted(inputs, &[Reason::CertificatesMissing]) {
+        let postponed = noted(inputs, &[Reason::StepFailed]);
+        let postponed = postponed.map(|note| (note.reason, note.message.clone()));
+        if let Some((reason, message)) = failed.clone().or(postponed) {
+            return Some((reason, format!("{message} {}", missing.message)));
+        }
+    }
+    if failed.is_some() {
+        return failed;
     }
     let stands = |note: &&Note| note.reason.needs_somebody();
     if let Some(note) = inputs.plan.notes.iter().find(stands) {
-        // The failed step may be the one that requests the missing certificate.
-        if note.reason == Reason::CertificatesMissing
-            && let Some(failed) = noted(inputs, &[Reason::StepFailed])
-        {
-            let message = format!("{} {}", failed.message, note.message);
-            return Some((failed.reason, message));
-        }
         return Some((note.reason, note.message.clone()));
     }
     if quorum_state(facts, inputs) == Truth::True

@@ -11,6 +11,7 @@ use quorate_api::tls::{Certificate, files};
 use serde_json::{Value, json};
 
 use super::api::{FAULTS, Fault, Store, collection, make};
+use super::clocks::clock_ahead;
 use super::passes::{Operator, condition, message, names, serving, status};
 use super::sets::{Around, apply_cluster_with, edit, now_s};
 
@@ -779,6 +780,29 @@ async fn provided_certificates_are_checked_before_members_use_them() {
     operator.pass().await;
     assert_eq!(ready(&around), no("WaitingForIssuer"));
     assert_eq!(names(&around, "pods"), ["orders-0"]);
+}
+
+#[tokio::test]
+async fn missing_secret_is_reported_in_every_pass_while_a_step_fails() {
+    let around = Around::new().await;
+    let tls = json!({"peer": {"mode": "Secret", "secretName": "mine"},
+        "client": {"mode": "Disabled"}});
+    apply_cluster_with(&around, 1, &tls);
+    around.api.store().refused = Some("services");
+    let mut operator = Operator::new(&around);
+    for _ in 0..20 {
+        operator.try_pass().await;
+    }
+    // The step is retried in the first pass of each minute, and postponed in the second.
+    for minute in 1..=3 {
+        operator = operator.by_clock(clock_ahead(60 * minute));
+        for _ in 0..2 {
+            operator.try_pass().await;
+            let message = message(&around, "Ready");
+            assert!(message.contains("service/orders"), "{message}");
+            assert!(message.contains("Secret mine does not exist"), "{message}");
+        }
+    }
 }
 
 #[tokio::test]
