@@ -252,6 +252,10 @@ fn support_report_has_all_members_but_no_keys_and_bench_deletes_its_keys() {
             ("quorate ls -o simple | wc -l", "1"),
             ("! quorate bench disk /dev/shm", "is in memory"),
             (
+                "quorate bench disk missing || echo code $?",
+                "missing is not a directory. Specify a directory on the disk to measure. code 2",
+            ),
+            (
                 "quorate bench disk $(dirname $0) --duration 100ms || true",
                 "sync, p99",
             ),

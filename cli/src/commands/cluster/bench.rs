@@ -130,6 +130,12 @@ impl Figure {
 pub async fn run(args: BenchArgs, common: &Common) -> Result<(), Failure> {
     let failed = |what: &dyn std::fmt::Display, why| Failure::refused(format!("{what}: {why}."));
     let figures = match &args.subject {
+        Subject::Disk { directory } if !directory.is_dir() => {
+            return Err(Failure::usage(format!(
+                "{} is not a directory. Specify a directory on the disk to measure.",
+                directory.display()
+            )));
+        }
         Subject::Disk { directory } => disk(directory, args.duration)
             .await
             .map_err(|why| failed(&directory.display(), why))?,
@@ -274,7 +280,7 @@ async fn network(address: &str, duration: Duration) -> io::Result<Vec<Figure>> {
 }
 
 async fn cluster(client: &Client, duration: Duration) -> Result<Vec<Figure>, Failure> {
-    let channel = client.connect("benchmark").await?;
+    let channel = client.connect("listing the members").await?;
     // The lease deletes the keys even if this process is killed.
     let ttl = 3 * duration.as_secs().cast_signed() + 60;
     let grant = rpc!(lease.lease_grant(LeaseGrantRequest { ttl, id: 0 }));
