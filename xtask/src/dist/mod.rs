@@ -22,8 +22,9 @@ const COMPLETIONS: [(&str, &str); 3] = [
 
 #[derive(Args)]
 pub struct Options {
-    /// Also run `quorate up --once` from the archive, the Debian package, the packaged crates and
-    /// `cargo install --git`. The last two use the committed sources.
+    /// Also write to a cluster and read from it, with the binary from the archive, the Debian
+    /// package, the packaged crates and `cargo install --git`. The last two use the committed
+    /// sources.
     #[arg(long)]
     pub check: bool,
 }

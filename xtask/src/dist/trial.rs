@@ -2,11 +2,13 @@
 
 use super::{fresh, text};
 use anyhow::{Context, Result, ensure};
-use quorate_support::{notices, shell};
+use quorate_support::process::Process;
+use quorate_support::{notices, shell, wait};
 use std::path::Path;
+use std::time::Duration;
 
 /// Avoids the default ports, which the developer's own cluster may be using.
-const BASE_PORT: &str = "--base-port=24990";
+const BASE_PORT: u16 = 24990;
 /// The crates that are used only to develop and test Quorate.
 const UNPUBLISHED: [&str; 7] = [
     "e2e",
@@ -25,9 +27,9 @@ pub fn run(archive: &Path, package: &Path) -> Result<()> {
         "tar",
         &["-xf", &text(archive), "--strip-components=1", "-C", &into],
     )?;
-    up_once("the archive", &unpacked.join("bin/quorate"))?;
+    try_cluster("the archive", &unpacked.join("bin/quorate"))?;
     shell::run("dpkg-deb", &["--extract", &text(package), &into])?;
-    up_once("the Debian package", &unpacked.join("usr/bin/quorate"))?;
+    try_cluster("the Debian package", &unpacked.join("usr/bin/quorate"))?;
     for (name, text) in notices::files()? {
         for directory in [&unpacked, &unpacked.join(notices::DIRECTORY)] {
             let path = directory.join(name);
@@ -50,7 +52,7 @@ pub fn run(archive: &Path, package: &Path) -> Result<()> {
         "cargo",
         &[&package[..], &profile, excluded.as_flattened()].concat(),
     )?;
-    up_once("the packaged crates", &built.join("debug/quorate"))?;
+    try_cluster("the packaged crates", &built.join("debug/quorate"))?;
 
     let url = format!("file://{}", shell::root().display());
     let root = unpacked.join("cargo");
@@ -66,7 +68,7 @@ pub fn run(archive: &Path, package: &Path) -> Result<()> {
         "quorate",
     ];
     shell::run("cargo", &install)?;
-    up_once("cargo install", &root.join("bin/quorate"))
+    try_cluster("cargo install", &root.join("bin/quorate"))
 }
 
 /// Checks that a name lookup loads none of the host's NSS modules.
@@ -92,20 +94,33 @@ fn check_name_lookup(program: &Path) -> Result<()> {
     Ok(())
 }
 
-fn up_once(source: &str, program: &Path) -> Result<()> {
+/// Starts a cluster outside the checkout, writes a key, reads it, and stops the cluster.
+fn try_cluster(source: &str, program: &Path) -> Result<()> {
     let directory = shell::output("mktemp", &["--directory"])?;
     let directory = Path::new(directory.trim());
-    let mut up = shell::command(&text(program));
-    let output = up
-        .args(["up", "--once", BASE_PORT])
-        .current_dir(directory)
-        .output();
+    let program = text(program);
+    let mut command = shell::command(&program);
+    command.args(["up", &format!("--base-port={BASE_PORT}")]);
+    let mut up = Process::spawn(command.current_dir(directory))?;
+    let served = put_and_get(&program);
+    // The members would outlive a process that is killed.
+    shell::signal(up.id(), "INT")?;
+    let stopped = up.wait()?;
     std::fs::remove_dir_all(directory)?;
-    let output = output.with_context(|| format!("cannot start the binary from {source}"))?;
+    served.with_context(|| format!("the binary from {source} does not serve"))?;
     ensure!(
-        output.status.success(),
-        "the binary from {source} failed: {output:?}"
+        stopped.success(),
+        "the binary from {source} stopped with {stopped}"
     );
-    println!("dist: `quorate up --once` succeeds with the binary from {source}");
+    println!("dist: `quorate up` serves a put and a get with the binary from {source}");
+    Ok(())
+}
+
+fn put_and_get(program: &str) -> Result<()> {
+    let endpoints = format!("--endpoints=127.0.0.1:{BASE_PORT}");
+    let put = || shell::output(program, &[&endpoints, "put", "greeting", "hello"]);
+    wait::until("a put", Duration::from_mins(2), || put().is_ok())?;
+    let found = shell::output(program, &[&endpoints, "get", "greeting"])?;
+    ensure!(found == "greeting\nhello\n", "the get printed {found:?}");
     Ok(())
 }
