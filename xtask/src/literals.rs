@@ -1,6 +1,10 @@
-//! Finds the string literals in Rust source code, without parsing the rest of it.
+//! Finds the string literals and the calls in Rust source code.
 
-#[derive(Debug, PartialEq, Eq)]
+use anyhow::{Result, anyhow};
+use proc_macro2::{Delimiter, TokenStream, TokenTree};
+use syn::{Lit, LitStr};
+
+/// A string literal, as it is written in the code.
 pub struct Literal<'a> {
     /// The byte offset of `source` in the code.
     pub offset: usize,
@@ -8,72 +12,85 @@ pub struct Literal<'a> {
     pub source: &'a str,
 }
 
-impl Literal<'_> {
-    /// Returns the value of an ordinary string. Numeric escapes are not supported.
-    pub fn value(&self) -> String {
-        let mut value = String::new();
-        let mut rest = self.source;
-        while let Some((before, after)) = rest.split_once('\\') {
-            value.push_str(before);
-            let mut chars = after.chars();
-            let escaped = chars.next();
-            rest = chars.as_str();
-            match escaped {
-                Some('\n') => rest = rest.trim_start(),
-                Some('n') => value.push('\n'),
-                Some('t') => value.push('\t'),
-                other => value.extend(other),
-            }
+/// The arguments of a call that are string literals or plain names.
+pub struct Call {
+    pub strings: Vec<String>,
+    pub names: Vec<String>,
+}
+
+/// Returns the string literals in order, including those in macros.
+pub fn find(code: &str) -> Result<Vec<Literal<'_>>> {
+    let literal = |token: &TokenTree| {
+        let range = string(token)?.span().byte_range();
+        let written = &code[range.clone()];
+        // The lexer turns a doc comment into an attribute with a string literal.
+        if written.starts_with('/') {
+            return None;
         }
-        value + rest
-    }
+        let start = written.find('"')? + 1;
+        let end = written.rfind('"')?;
+        Some(Literal {
+            offset: range.start + start,
+            source: &written[start..end],
+        })
+    };
+    Ok(tokens(code)?.iter().filter_map(literal).collect())
 }
 
-/// Returns the string literals in order. It skips comments and character literals.
-pub fn find(code: &str) -> Vec<Literal<'_>> {
-    let mut found = Vec::new();
-    let mut at = 0;
-    while let Some(skipped) = code[at..].find(['/', '\'', '"']) {
-        at += skipped;
-        let rest = &code[at..];
-        let through = |end: &str| rest.find(end).map_or(rest.len(), |at| at + end.len());
-        at += if rest.starts_with("//") {
-            through("\n")
-        } else if rest.starts_with("/*") {
-            through("*/")
-        } else if let Some(quoted) = ["'\"'", "'\\\"'"]
-            .iter()
-            .find(|quoted| rest.starts_with(**quoted))
-        {
-            quoted.len()
-        } else if let Some(inside) = rest.strip_prefix('"') {
-            let Some(length) = length(&code[..at], inside) else {
-                break;
-            };
-            found.push(Literal {
-                offset: at + 1,
-                source: &inside[..length],
-            });
-            length + 2
-        } else {
-            1
+/// Returns the calls of `function` whose first argument is a string literal, in order.
+pub fn calls(code: &str, function: &str) -> Result<Vec<Call>> {
+    let mut calls = Vec::new();
+    for pair in tokens(code)?.windows(2) {
+        let [TokenTree::Ident(name), TokenTree::Group(group)] = pair else {
+            continue;
         };
+        if name != function || group.delimiter() != Delimiter::Parenthesis {
+            continue;
+        }
+        let arguments = Vec::from_iter(group.stream());
+        if arguments.first().and_then(string).is_none() {
+            continue;
+        }
+        let strings = arguments.iter().filter_map(string);
+        let names = arguments
+            .iter()
+            .filter(|token| matches!(token, TokenTree::Ident(_)));
+        calls.push(Call {
+            strings: strings.map(|literal| literal.value()).collect(),
+            names: names.map(ToString::to_string).collect(),
+        });
     }
-    found
+    Ok(calls)
 }
 
-/// Returns the length of the string whose opening quote is between `before` and `inside`.
-fn length(before: &str, inside: &str) -> Option<usize> {
-    let prefix = before.trim_end_matches('#');
-    if prefix.ends_with('r') {
-        return inside.find(&format!("\"{}", &before[prefix.len()..]));
+fn string(token: &TokenTree) -> Option<LitStr> {
+    match token {
+        TokenTree::Literal(literal) => match Lit::new(literal.clone()) {
+            Lit::Str(string) => Some(string),
+            _ => None,
+        },
+        _ => None,
     }
-    let mut is_escaped = false;
-    inside.find(|character| {
-        let is_end = character == '"' && !is_escaped;
-        is_escaped = character == '\\' && !is_escaped;
-        is_end
-    })
+}
+
+/// Returns all tokens in order. A group is followed by the tokens in it.
+fn tokens(code: &str) -> Result<Vec<TokenTree>> {
+    let stream = code.parse::<TokenStream>().map_err(|error| {
+        let line = error.span().start().line;
+        anyhow!("line {line} has an unclosed delimiter, string or comment")
+    })?;
+    let mut tokens = Vec::new();
+    flatten(stream, &mut tokens);
+    Ok(tokens)
+}
+
+fn flatten(stream: TokenStream, tokens: &mut Vec<TokenTree>) {
+    for token in stream {
+        tokens.push(token.clone());
+        if let TokenTree::Group(group) = token {
+            flatten(group.stream(), tokens);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -81,14 +98,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn string_literal_scanner_skips_comments_and_char_literals() {
-        let code = r##"// "no"
-            fn f<'a>() { ('"', '\"', "a \" // b", /* " */ r#"c " \"#, "d\\", "e \
-                f") }"##;
-        let found = find(code);
-        assert_eq!(found[1].source, r#"c " \"#);
-        let values = [0, 2, 3].map(|index| found[index].value());
-        assert_eq!(values, ["a \" // b", "d\\", "e f"]);
-        assert_eq!(found.len(), 4);
+    fn string_literals_are_found_outside_comments_with_their_offsets() {
+        let code = r##"// "no" é
+            /// "no"
+            fn f<'a>() { m!('"', "a \" // b", /* " */ r#"c " \"#, 1) }"##;
+        let found = find(code).unwrap();
+        let sources = Vec::from_iter(found.iter().map(|literal| literal.source));
+        assert_eq!(sources, [r#"a \" // b"#, r#"c " \"#]);
+        for literal in found {
+            assert!(code[literal.offset..].starts_with(literal.source));
+        }
+    }
+
+    #[test]
+    fn unclosed_string_is_an_error_that_names_its_line() {
+        let error = find("\nconst A: &str = \"a;").err().unwrap();
+        assert!(error.to_string().starts_with("line 2 "), "{error}");
     }
 }

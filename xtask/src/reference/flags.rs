@@ -43,24 +43,19 @@ fn render(source: &str) -> Result<String> {
     let mut supported = String::new();
     let mut ignored = String::new();
     let mut rejected = String::new();
-    for (start, _) in source.match_indices("flag(\"") {
-        let call = &source[start..];
-        let literals = literals::find(call);
-        let [name, default, help, ..] = &literals[..] else {
+    for call in literals::calls(source, "flag").context(SOURCE)? {
+        let [name, default, help] = &call.strings[..] else {
             bail!("{SOURCE}: a flag needs a name, a default and a help text");
         };
-        let between = &call[default.offset + default.source.len()..help.offset];
-        let words = between.split(|it: char| !it.is_alphabetic());
-        let mut words = words.filter(|it| !it.is_empty());
-        let name = code(&format!("--{}", name.source));
-        let default = code(&default.value());
-        let (kind, mark) = (words.next().zip(words.next()))
-            .with_context(|| format!("{SOURCE}: {name} needs a kind and a mark"))?;
+        let name = code(&format!("--{name}"));
+        let default = code(default);
+        let [kind, mark] = &call.names[..] else {
+            bail!("{SOURCE}: {name} needs a kind and a mark");
+        };
         let kind = kind.to_lowercase();
-        let help = help.value();
-        match mark {
-            "Served" => supported.push_str(&row(&[&name, &kind, &default, &help])),
-            "Accepted" => ignored.push_str(&row(&[&name, &help])),
+        match mark.as_str() {
+            "Served" => supported.push_str(&row(&[&name, &kind, &default, help])),
+            "Accepted" => ignored.push_str(&row(&[&name, help])),
             "NotServed" | "Removed" => rejected.push_str(&row(&[&name, &default])),
             _ => bail!("{SOURCE}: {name} has the unknown mark {mark}"),
         }

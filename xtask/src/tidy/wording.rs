@@ -6,7 +6,7 @@
 use super::Finding;
 use super::text::without_tests;
 use crate::literals;
-use anyhow::Result;
+use anyhow::{Context, Result};
 use quorate_support::shell;
 use std::path::Path;
 
@@ -38,7 +38,7 @@ pub fn uses_plain_terms() -> Result<Vec<Finding>> {
         if name == file!() {
             continue;
         }
-        found.extend(check(&name, &shell::read(&path)?));
+        found.extend(check(&name, &shell::read(&path)?).context(name)?);
     }
     Ok(found)
 }
@@ -48,11 +48,11 @@ fn is_test(path: &Path) -> bool {
     path.iter().any(|part| is_test(&part.to_string_lossy()))
 }
 
-fn check(name: &str, text: &str) -> Vec<Finding> {
+fn check(name: &str, text: &str) -> Result<Vec<Finding>> {
     let passages = match name.ends_with(".md") {
         true => paragraphs(text),
         false if is_test(Path::new(name)) => comments(text),
-        false => [comments(text), sentences(without_tests(text))].concat(),
+        false => [comments(text), sentences(without_tests(text))?].concat(),
     };
     let mut found = Vec::new();
     for (start, passage) in passages {
@@ -63,7 +63,7 @@ fn check(name: &str, text: &str) -> Vec<Finding> {
             ));
         }
     }
-    found
+    Ok(found)
 }
 
 /// Returns the paragraphs outside code blocks, each with its offset.
@@ -97,16 +97,16 @@ fn comments(code: &str) -> Vec<(usize, String)> {
 }
 
 /// Returns the multi-word string literals with their offsets. Spaces replace the escapes.
-fn sentences(code: &str) -> Vec<(usize, String)> {
+fn sentences(code: &str) -> Result<Vec<(usize, String)>> {
     let blank = |source: &str| {
         let escapes = ["\\n", "\\t", "\\\n"].iter();
         escapes.fold(source.to_owned(), |text, escape| text.replace(escape, "  "))
     };
-    let literals = literals::find(code).into_iter();
+    let literals = literals::find(code)?.into_iter();
     let sentences = literals.filter(|it| it.source.trim().contains(' '));
-    sentences
+    Ok(sentences
         .map(|literal| (literal.offset, blank(literal.source)))
-        .collect()
+        .collect())
 }
 
 /// Returns the offset, spelling and replacement of each banned term outside backticks.
@@ -160,14 +160,14 @@ mod tests {
             r#"a.md:3: replace "in force" with "current", "active" or "in effect""#,
             r#"a.md:10: replace "mends" with "fix" or "repair""#,
         ];
-        assert_eq!(check("a.md", text), expected);
+        assert_eq!(check("a.md", text).unwrap(), expected);
     }
 
     #[test]
     fn wording_lint_accepts_similar_words_and_code_spans() {
         let text = "We recommend Go on the PATH, the user `nobody`, and a flag in force-new mode.\n\
                     Files go one by one. Let it go. On Linux, amend it.";
-        assert_eq!(check("a.md", text), [""; 0]);
+        assert_eq!(check("a.md", text).unwrap(), [""; 0]);
     }
 
     #[test]
@@ -179,7 +179,7 @@ mod tests {
             r#"a.rs:1: replace "in force" with "current", "active" or "in effect""#,
             r#"a.rs:3: replace "goes on" with "continue" or "resume""#,
         ];
-        assert_eq!(check("a.rs", code), expected);
+        assert_eq!(check("a.rs", code).unwrap(), expected);
         assert!(is_test(Path::new("node/tests/watch.rs")));
         assert!(!is_test(Path::new("xtask/src/test.rs")));
     }
