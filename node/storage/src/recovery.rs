@@ -68,9 +68,8 @@ pub enum Verdict {
     CleanEnd,
     /// The tail was never synced, and so never acknowledged. It is truncated.
     Torn,
-    /// Synced records are damaged. Nothing is truncated. The member is *repairing*: it neither
-    /// votes nor acknowledges until the leader has resent the entries in doubt. A single voter
-    /// halts.
+    /// Synced records are damaged. Nothing is truncated. The member is *repairing*: it
+    /// acknowledges nothing until it has the entries in doubt again. A single voter halts.
     Corrupt,
 }
 

@@ -5,7 +5,7 @@ use super::{Remains, Wal};
 use crate::Verdict;
 use crate::revision_log::Scrubbed;
 use quorate_base::env::sim::SimDisk;
-use quorate_raft::{EntryId, LogIndex, entries_between};
+use quorate_raft::{EntryId, LogIndex, SnapshotMeta, entries_between};
 
 const FIRST: &str = "wal/00000001.wal";
 
@@ -144,4 +144,63 @@ fn n8_scrub_rewrites_a_damaged_copy_of_the_vote() {
     disk.flip("wal/vote", 20, 0);
     wal.scrub_vote().unwrap();
     assert_eq!(disk.durable("wal/vote"), disk.durable("wal/vote.copy"));
+}
+
+/// Returns the disks that a power loss can leave after `roll`, with damage to the first segment.
+fn damaged_before_an_empty_segment(roll: impl FnOnce(&SimDisk, &mut Wal)) -> Vec<SimDisk> {
+    let (disk, mut wal) = truncated();
+    let seal = wal.end().offset as usize;
+    // The watermark files are not synced, so they can be from before the new segment.
+    let watermarks = ["wal/watermark", "wal/watermark.copy"].map(|path| (path, disk.bytes(path)));
+    roll(&disk, &mut wal);
+    for (path, bytes) in &watermarks {
+        disk.overwrite(path, bytes);
+    }
+    let overwritten_up_to = |end: usize| {
+        let mut bytes = disk.bytes(FIRST);
+        bytes[4096..end].fill(0xff);
+        bytes
+    };
+    let contents = [
+        overwritten_up_to(4096 + 20),
+        overwritten_up_to(seal),
+        overwritten_up_to(seal + 100),
+        disk.bytes(FIRST)[..seal].to_vec(),
+    ];
+    Vec::from_iter(contents.iter().map(|content| {
+        let damaged = disk.fork(1);
+        damaged.overwrite(FIRST, content);
+        damaged
+    }))
+}
+
+#[test]
+fn end_of_the_log_survives_damage_before_an_empty_segment() {
+    let disks = damaged_before_an_empty_segment(|disk, wal| {
+        disk.flip(FIRST, 4096 + 20, 0);
+        wal.scrubber().step(u32::MAX);
+        assert_eq!(wal.release_damaged(LogIndex(3)).unwrap(), Some(LogIndex(4)));
+        disk.flip(FIRST, 4096 + 20, 0);
+    });
+    for (case, disk) in disks.iter().enumerate() {
+        let ends = [2, 3].map(|start| remains(disk, start).end);
+        assert_eq!(ends, [Some(id(2, 4)); 2], "{case}");
+    }
+}
+
+#[test]
+fn log_starts_at_a_snapshot_despite_damage_before_its_empty_segment() {
+    let snapshot = SnapshotMeta {
+        last: id(4, 40),
+        ..SnapshotMeta::default()
+    };
+    let disks = damaged_before_an_empty_segment(|_, wal| wal.save_base(&snapshot).unwrap());
+    for (case, disk) in disks.iter().enumerate() {
+        for start in 2..4 {
+            let (_, recovered) = Wal::open(disk.door(), "wal", options(start)).unwrap();
+            assert_eq!(recovered.verdict, Verdict::CleanEnd, "{case}");
+            assert_eq!(recovered.base.as_ref(), Some(&snapshot), "{case}");
+            assert_eq!(recovered.entries, [], "{case}");
+        }
+    }
 }

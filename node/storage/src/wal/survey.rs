@@ -114,8 +114,10 @@ fn is_void(scans: &[Scan], watermark: Position) -> bool {
     let unused = last.items.is_empty()
         && last.later.is_empty()
         && matches!(last.flaw, Some(Flaw::Zeros | Flaw::Unreadable));
-    // A synced position in the last segment would prove that the previous one had been sealed.
-    unused && !before.is_sealed() && before.id + 1 == last.id && watermark < last.end_position()
+    // Damage can hide a seal. The last segment must then stay, because its header may be the only
+    // record of where the log ends.
+    let is_damaged = before.end_position() < watermark || before.flaw == Some(Flaw::Short);
+    unused && before.next.is_none() && !is_damaged && before.id + 1 == last.id
 }
 
 fn fill_holes(scans: &mut Vec<Scan>, first: u32, last: u32) {
