@@ -60,9 +60,9 @@ enum Command {
     Tools,
     /// Compares the public surface with `docs/public-surface.txt`.
     Surface(surface::Options),
-    /// Upgrades a cluster from a release and rolls it back, under load.
+    /// Upgrades a cluster from a release and rolls it back.
     Upgrade {
-        /// The version of the release.
+        /// The version or the commit of the release.
         #[arg(default_value = releases::LATEST.version, value_parser = releases::parse)]
         from: releases::Release,
     },

@@ -16,7 +16,7 @@ struct Part {
     ///
     /// - `SEED`, the first seed of the random checks.
     /// - `TARGET`, cargo's target directory.
-    /// - `RELEASES`, the commits of the releases that support a rolling upgrade.
+    /// - `RELEASES`, the commits of all releases.
     commands: &'static [&'static str],
 }
 
@@ -158,7 +158,7 @@ const PARTS: &[Part] = &[
     },
     Part {
         name: "upgrade",
-        about: "Runs a rolling upgrade from each release, and a rollback",
+        about: "Runs an upgrade from each release, and a rollback",
         commands: &["for release in $RELEASES; do xtask upgrade $release; done"],
     },
     Part {
@@ -305,8 +305,7 @@ fn new_seed() -> Result<u64> {
 
 /// Runs all commands, and returns whether each succeeded.
 fn passes(commands: &[&str], seed: u64) -> Result<bool> {
-    // The first release has no peer protocol in common with the others.
-    let releases = releases::RELEASES.map(|release| release.commit)[1..].join(" ");
+    let releases = releases::RELEASES.map(|release| release.commit).join(" ");
     let mut has_passed = true;
     for command in commands {
         eprintln!("$ {command}");

@@ -4,8 +4,11 @@
 //! needs a snapshot, so that snapshots are sent from old to new and from new to old. A second
 //! upgrade follows. If this version has a higher feature level, that upgrade raises it, and the old
 //! binary must then be rejected.
+//!
+//! A release with format 1 has no peer protocol in common with this version. See `together.rs`.
 
 mod load;
+mod together;
 
 use anyhow::{Context, Result, ensure};
 use load::Load;
@@ -24,18 +27,23 @@ const FLAGS: &[&str] = &[
 ];
 /// The number of writes that a stopped member must miss to need a snapshot from the leader.
 const MISSED_WRITES: usize = 700;
+/// What version 0.1.0 and later versions log for a data directory that is too new.
+const TOO_NEW: &[&str] = &["newer version", "has on-disk format"];
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Upgrades a cluster of this release, and rolls it back.
 pub fn run(release: Release) -> Result<()> {
     let old = release.program()?;
     let new = cluster::quorate()?;
+    let dir = shell::target().join("upgrade");
+    if release.format == 1 {
+        return together::run(&old, &new, &dir);
+    }
     let server = Server {
         program: old.clone(),
         more: FLAGS,
         ..new.clone()
     };
-    let dir = shell::target().join("upgrade");
     let archive = shell::target().join("upgrade-archive");
     drop(std::fs::remove_dir_all(&archive));
     // Version 0.1.0 has no backup.
@@ -62,6 +70,21 @@ pub fn run(release: Release) -> Result<()> {
         has_risen = upgrade_and_raise(&mut cluster, &load, &new.program, release)?;
         Ok(())
     });
+    check_no_error_is_logged(&cluster)?;
+    rolled?;
+    if has_risen {
+        check_old_binary_is_rejected(&mut cluster, &old, &new.program, TOO_NEW)?;
+    }
+    load.compare_hashes()?;
+    println!(
+        "upgrade: from {} and back: {} writes kept, no watch gaps, lease alive, hashes equal",
+        release.version,
+        load.acknowledged()
+    );
+    Ok(())
+}
+
+fn check_no_error_is_logged(cluster: &Cluster) -> Result<()> {
     for slot in 0..3 {
         let log = cluster.log(slot);
         let error = log.lines().find(|line| line.contains("ERROR"));
@@ -71,16 +94,6 @@ pub fn run(release: Release) -> Result<()> {
             error.unwrap_or_default()
         );
     }
-    rolled?;
-    if has_risen {
-        check_old_binary_is_rejected(&mut cluster, &old, &new.program)?;
-    }
-    load.compare_hashes()?;
-    println!(
-        "upgrade: from {} and back: {} writes kept, no watch gaps, lease alive, hashes equal",
-        release.version,
-        load.acknowledged()
-    );
     Ok(())
 }
 
@@ -147,7 +160,13 @@ fn upgrade_and_raise(cluster: &mut Cluster, load: &Load, new: &Path, old: Releas
     Ok(true)
 }
 
-fn check_old_binary_is_rejected(cluster: &mut Cluster, old: &Path, new: &Path) -> Result<()> {
+/// Checks that the old binary exits with code 4, and logs one of the `messages`.
+fn check_old_binary_is_rejected(
+    cluster: &mut Cluster,
+    old: &Path,
+    new: &Path,
+    messages: &[&str],
+) -> Result<()> {
     cluster.stop(0)?;
     let logged = cluster.log(0).len();
     cluster.set_program(old);
@@ -158,10 +177,9 @@ fn check_old_binary_is_rejected(cluster: &mut Cluster, old: &Path, new: &Path) -
     let code = cluster.exit_status(0).and_then(|it| it.code());
     let log = cluster.log(0);
     let log = &log[logged..];
-    // Versions 0.1.0 and 0.1.1 log different messages for a data directory that is too new.
-    let names_cause = log.contains("newer version") || log.contains("has on-disk format");
+    let has_message = messages.iter().any(|message| log.contains(message));
     ensure!(
-        code == Some(4) && names_cause,
+        code == Some(4) && has_message,
         "the old binary exited with {code:?}:\n{log}"
     );
     println!(
@@ -179,12 +197,8 @@ fn replace(
     program: &Path,
     needs_snapshot: bool,
 ) -> Result<()> {
-    let wait_for_writes = |count: usize| {
-        let goal = load.acknowledged() + count;
-        wait::until("more writes", TIMEOUT, || load.acknowledged() >= goal)
-    };
     cluster.stop(slot)?;
-    wait_for_writes(if needs_snapshot { MISSED_WRITES } else { 20 })?;
+    wait_for_writes(load, if needs_snapshot { MISSED_WRITES } else { 20 })?;
     let logged = cluster.log(slot).len();
     cluster.set_program(program);
     cluster.spawn(slot, &[])?;
@@ -194,5 +208,10 @@ fn replace(
         has_installed || !needs_snapshot,
         "the member caught up without a snapshot"
     );
-    wait_for_writes(100)
+    wait_for_writes(load, 100)
+}
+
+fn wait_for_writes(load: &Load, count: usize) -> Result<()> {
+    let goal = load.acknowledged() + count;
+    wait::until("more writes", TIMEOUT, || load.acknowledged() >= goal)
 }
