@@ -92,8 +92,8 @@ fn read_state(client: &Client) -> Result<State> {
     let lists = [&state.keys, &state.first_keys, &state.members];
     let lengths = lists.map(|list| list.as_array().map_or(0, Vec::len));
     ensure!(
-        lengths == [KEYS / 2, KEYS, 3],
-        "{} lacks keys or members: {state:?}",
+        state.revision == 2 * KEYS + 1 && lengths == [KEYS / 2, KEYS, 3],
+        "{} lacks revisions, keys or members: {state:?}",
         client.endpoint
     );
     Ok(state)
