@@ -46,10 +46,12 @@ pub fn shut_down(
     if has_peers {
         world.run_for(IN_FLIGHT_MS)?;
     }
-    // The last upload only continues a timeline. It cannot complete one that has just been started.
-    let record = last.reader().map(|reader| reader.backup_record());
-    let is_replaced = record.is_some_and(|text| !text.contains(&format!("timeline={timeline}")));
+    let handle = last.handle();
     last.terminate();
+    // The last upload only continues a timeline. It cannot complete one that has just been started.
+    // The record is read after the stop, because a slow disk can commit that start during the stop.
+    let record = handle.and_then(|handle| handle.backup_record());
+    let is_replaced = record.is_some_and(|text| !text.contains(&format!("timeline={timeline}")));
     if !is_replaced {
         let restored = backups.restore_copy(world, Target::End)?.point;
         ensure(restored.revision >= revision, "last-upload", || {
