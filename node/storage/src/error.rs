@@ -210,6 +210,12 @@ impl Error {
         matches!(self, Self::Io { .. } | Self::Stopped { .. })
     }
 
+    /// Returns whether a write found the disk full. Unlike a failed sync, that leaves no earlier
+    /// data in doubt, so a caller that can undo the write does not have to stop.
+    pub(crate) fn is_full_disk(&self) -> bool {
+        matches!(self, Self::Io { action: "create" | "write", source, .. } if is_full(source))
+    }
+
     /// Returns whether revision log data is corrupt, so that the member must be rebuilt or the
     /// transfer repeated.
     pub const fn is_corrupt(&self) -> bool {

@@ -293,6 +293,15 @@ fn f04_a_device_that_fails_at_any_operation_loses_nothing_acknowledged() {
 
 #[test]
 fn f12_append_rejected_on_a_full_disk_can_be_retried() {
+    retry_append_without_space(SimDisk::set_free_bytes);
+}
+
+#[test]
+fn f12_append_rejected_by_a_quota_can_be_retried() {
+    retry_append_without_space(SimDisk::set_quota);
+}
+
+fn retry_append_without_space(limit: fn(&SimDisk, u64)) {
     for room_for in 0..3 {
         let disk = member(100).fork(0);
         let mut held = start(&disk, 300).unwrap();
@@ -305,7 +314,7 @@ fn f12_append_rejected_on_a_full_disk_can_be_retried() {
             held.wal.sync().unwrap();
             (next, number) = (next + 100, number + 1);
         }
-        disk.set_full(true);
+        limit(&disk, 0);
         let big = persist(number, next..=next + 199);
         let error = held.wal.append(std::slice::from_ref(&big)).unwrap_err();
         assert!(
@@ -318,7 +327,7 @@ fn f12_append_rejected_on_a_full_disk_can_be_retried() {
         );
         // The log still syncs while the device is full.
         held.wal.sync().unwrap();
-        disk.set_full(false);
+        limit(&disk, u64::MAX);
         held.wal.append(&[big]).unwrap();
         held.wal.sync().unwrap();
         drop(held);

@@ -330,7 +330,7 @@ impl Driver {
             self.core.resize_memory(resized);
         }
         let is_short = self.shared.volume.is_short();
-        let lacks_space = self.disk.lacks_room();
+        let lacks_space = self.disk.lacks_room() || self.core.store().log().lacks_room();
         let Some(hung_ms) = self.core.watch_resources(is_short, lacks_space) else {
             return Ok(());
         };

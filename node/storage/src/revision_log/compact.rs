@@ -143,15 +143,20 @@ impl Compactor {
         }
         let sealed = run.seal(&self.shared);
         let len = sealed.map_err(|error| self.abort(error))?;
-        let run = self
+        let mut run = self
             .run
             .take()
             .expect("a run is there, it was looked at above");
-        // The manifest, metadata rows and key index must change together, so an error stops the
-        // log. If one of them were stale, a later rewrite would drop records that are still needed.
-        self.replace(run, len, index)
-            .map_err(|error| self.shared.end(&error))?;
-        Ok(Compacted::Worked)
+        match self.replace(&mut run, len, index) {
+            Ok(()) => Ok(Compacted::Worked),
+            Err(error) if error.is_full_disk() => {
+                self.run = Some(run);
+                Err(self.abort(error))
+            }
+            // The manifest, metadata rows and key index must change together. If one of them were
+            // stale, a later rewrite would drop records that are still needed.
+            Err(error) => Err(self.shared.end(&error)),
+        }
     }
 
     /// Deletes the files of replaced segments that no reader can still be using.
@@ -212,7 +217,12 @@ impl Compactor {
         let id = self.shared.allocate_segment();
         let nonce = segment::nonce(self.shared.options.identity, id);
         let path = segment::path(&self.shared.dir, id);
-        let file = segment::create(self.shared.disk.as_ref(), &path, id, nonce).map_err(aborted)?;
+        let file = segment::create(self.shared.disk.as_ref(), &path, id, nonce);
+        let file = file.map_err(|error| {
+            // If the file cannot be removed here, the next startup removes it.
+            let _ = self.shared.disk.remove(&path);
+            aborted(error)
+        })?;
         let inputs = manifest.segments[range].to_vec();
         let floor = floor.unwrap_or(u64::MAX).min(index.compacted);
         let output = Output::new(file, path, id, nonce);
@@ -285,8 +295,9 @@ impl Compactor {
         }
     }
 
-    /// Replaces the rewritten segments with the new segment of `len` bytes. Any error is fatal.
-    fn replace(&self, mut run: Run, len: u64, index: &mut KeyIndex<'_>) -> Result<(), Error> {
+    /// Replaces the rewritten segments with the new segment of `len` bytes. The only write is the
+    /// manifest, so nothing has changed if the disk is full. Any other error is fatal.
+    fn replace(&self, run: &mut Run, len: u64, index: &mut KeyIndex<'_>) -> Result<(), Error> {
         let shared = &*self.shared;
         let id = run.output.id;
         let nonce = run.output.nonce;

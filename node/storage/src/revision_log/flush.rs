@@ -2,8 +2,8 @@
 //!
 //! It writes complete apply batches, up to the mark that the owner allows, and is never ahead of
 //! the local WAL (W10). One sync covers all pending batches. If the disk is full, batches wait in
-//! memory and in the WAL. A failed write or sync is fatal (W6), as is any other error that prevents
-//! progress: the flusher records the error and stops writing.
+//! memory and in the WAL. Any other failed write, and every failed sync, is fatal (W6). So is any
+//! other error that prevents progress: the flusher records the error and stops writing.
 //!
 //! This module must not know what a batch contains or how the WAL works.
 
@@ -20,6 +20,9 @@ use quorate_base::env::File;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+/// The pause after a write has found the disk full. Each attempt may read a whole segment.
+const FULL_DISK_PAUSE: Duration = Duration::from_secs(1);
+
 pub(super) struct Flush {
     pub file: Box<dyn File>,
     pub id: u32,
@@ -27,6 +30,8 @@ pub(super) struct Flush {
     /// The number of bytes of the segment that are written and synced.
     pub written: u64,
     pub watermark: Claim<Durable>,
+    /// Whether a full disk was logged since the last complete flush.
+    pub has_warned: bool,
 }
 
 /// Writes and syncs the current segment's batches that the WAL already covers.
@@ -43,10 +48,21 @@ pub(super) fn run(shared: &Shared) {
         match step(shared) {
             Ok(Flushed::Worked) => {}
             Ok(Flushed::Idle | Flushed::NoRoom) if stop => return,
+            Ok(Flushed::NoRoom) if shared.lacks_room.load(Ordering::Relaxed) => pause(shared),
             Ok(Flushed::Idle | Flushed::NoRoom) => {}
             // The log's owner polls `RevisionLog::failure` for this error, and then exits.
             Err(_) => return,
         }
+    }
+}
+
+/// Waits before a write is repeated. Only a stop request ends this early.
+fn pause(shared: &Shared) {
+    let mut progress = shared.progress.lock();
+    // While this is set, new batches do not wake the flusher.
+    progress.hurry = true;
+    if !progress.stop {
+        shared.wake.wait_for(&mut progress, FULL_DISK_PAUSE);
     }
 }
 
@@ -93,7 +109,11 @@ impl Flush {
         if !self.has_room(shared, &mark)? {
             return Ok(Flushed::NoRoom);
         }
-        self.write_up_to(shared, &mark)?;
+        shared.lacks_room.store(false, Ordering::Relaxed);
+        match self.write_up_to(shared, &mark) {
+            Err(error) if error.is_full_disk() => return self.undo_write(shared),
+            written => written?,
+        }
         self.note_synced(shared, &mark)?;
         if let Some(next) = mark.next {
             match self.roll(shared, mark.end, next) {
@@ -102,6 +122,11 @@ impl Flush {
                     shared.damage.note(self.id, &error);
                     return Ok(Flushed::Idle);
                 }
+                Err(error) if error.is_full_disk() => {
+                    // The batch is durable. It is due again only so that the seal is repeated.
+                    shared.progress.lock().marks.push_front(mark);
+                    return self.undo_write(shared);
+                }
                 rolled => rolled?,
             }
             let mut progress = shared.progress.lock();
@@ -109,11 +134,28 @@ impl Flush {
             progress.sealed = mark.said.applied.index;
             progress.sealed_compaction = mark.compacted;
         }
+        self.has_warned = false;
         Ok(Flushed::Worked)
     }
 
+    /// Removes everything after the synced batches from the segment, after a write has found the
+    /// disk full. Another program can take the space that [`Self::has_room`] has seen.
+    fn undo_write(&mut self, shared: &Shared) -> Result<Flushed, Error> {
+        if !std::mem::replace(&mut self.has_warned, true) {
+            tracing::warn!(
+                "the revision log is waiting for free disk space. Enlarge the volume or free space on it"
+            );
+        }
+        let path = segment::path(&shared.dir, self.id);
+        let cut = self.file.set_len(self.written);
+        cut.map_err(Error::write("cut", &path))?;
+        self.file.sync().map_err(Error::write("sync", &path))?;
+        shared.lacks_room.store(true, Ordering::Relaxed);
+        Ok(Flushed::NoRoom)
+    }
+
     /// Returns whether the disk has space for all batches up to `mark`, and for the footer index if
-    /// the segment ends there. This is checked in advance, because a partial write would be fatal.
+    /// the segment ends there. This check keeps some space free for small files.
     fn has_room(&self, shared: &Shared, mark: &MarkPoint) -> Result<bool, Error> {
         // Assume that the footer index is as large as the segment's records, which is the maximum.
         let index = mark.next.map_or(0, |_| mark.end);
@@ -128,23 +170,22 @@ impl Flush {
             .write()
             .tail
             .share(self.id, self.written, mark.end);
+        let mut end = self.written;
         for chunk in chunks {
-            assert!(
-                chunk.start == self.written,
-                "the tail has a gap at {}",
-                self.written
-            );
+            assert!(chunk.start == end, "the tail has a gap at {end}");
             let bytes = shared.bytes_of(chunk)?;
-            let write = self.file.write_all_at(&bytes, self.written);
+            let write = self.file.write_all_at(&bytes, end);
             write.map_err(Error::write("write", &path))?;
-            self.written += bytes.len() as u64;
+            end += bytes.len() as u64;
         }
         assert!(
-            self.written == mark.end,
+            end == mark.end,
             "the tail ends before its mark at {}",
             mark.end
         );
-        self.file.sync().map_err(Error::write("sync", &path))
+        self.file.sync().map_err(Error::write("sync", &path))?;
+        self.written = end;
+        Ok(())
     }
 
     fn note_synced(&mut self, shared: &Shared, mark: &MarkPoint) -> Result<(), Error> {

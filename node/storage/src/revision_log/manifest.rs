@@ -77,19 +77,24 @@ impl Manifest {
         Self::decode(&bytes, path).map(Some)
     }
 
-    /// Writes the manifest as the next generation. It is durable on return, and any error is fatal.
+    /// Writes the manifest as the next generation. It is durable on return. If the disk is full,
+    /// nothing has changed. Any other error is fatal.
     pub fn write(&mut self, disk: &dyn Disk, dir: &str) -> Result<(), Error> {
         self.generation += 1;
         let bytes = self.encode();
         replace_file(disk, dir, "MANIFEST", &bytes)?;
-        if self.is_replayable {
-            replace_file(disk, dir, COPY, &bytes)?;
+        if !self.is_replayable {
+            return Ok(());
         }
-        Ok(())
+        match replace_file(disk, dir, COPY, &bytes) {
+            // The change has taken effect. The copy stays outdated, as it does after a crash here.
+            Err(error) if error.is_full_disk() => Ok(()),
+            copied => copied,
+        }
     }
 
     /// Applies `change` and writes the manifest. An error leaves `self` unchanged, because readers
-    /// keep using the segment list until the member has stopped.
+    /// keep using the segment list.
     pub fn update(
         &mut self,
         disk: &dyn Disk,

@@ -182,7 +182,7 @@ pub enum Flushed {
     Idle,
     /// At least one batch was written and synced. More may be pending.
     Worked,
-    /// Data is ready to be written, but the disk is full. It stays in memory.
+    /// A write or a seal is due, but the disk is full. Unwritten data stays in memory.
     NoRoom,
 }
 
@@ -374,7 +374,8 @@ impl RevisionLog {
                     let path = self.shared.disk.display(&self.shared.dir);
                     return Err(Error::NoSpace {
                         path,
-                        bytes: self.tail_bytes(),
+                        // A seal needs space even if every batch is written.
+                        bytes: self.tail_bytes().max(segment::TRAILER_BYTES),
                     });
                 }
             }
@@ -385,6 +386,11 @@ impl RevisionLog {
     /// error nothing becomes durable, and the process must stop.
     pub fn failure(&self) -> Option<&str> {
         self.shared.failure.get().map(String::as_str)
+    }
+
+    /// Returns whether the last write found the disk full, whatever free space the disk reports.
+    pub fn lacks_room(&self) -> bool {
+        self.shared.lacks_room.load(Ordering::Relaxed)
     }
 
     /// Returns the log's total and in-use sizes, in bytes.

@@ -140,6 +140,7 @@ pub(super) fn open(
         nonce,
         written: end,
         watermark,
+        has_warned: false,
     };
     Ok((
         assemble(disk, dir, options, manifest, flush, gathered, mark),
@@ -208,6 +209,7 @@ fn assemble(
         failure: OnceLock::new(),
         damage,
         suspicion: AtomicBool::new(false),
+        lacks_room: AtomicBool::new(false),
         rows: Mutex::new(rows),
         defragmenting: AtomicU32::new(0),
         wants_seal: false.into(),

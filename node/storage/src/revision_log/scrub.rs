@@ -151,8 +151,10 @@ impl Scrubber {
             dir,
             "the manifest of the revision log is damaged; rewriting it"
         );
-        manifest
-            .write(&**disk, dir)
-            .map_err(|error| self.shared.end(&error))
+        match manifest.write(&**disk, dir) {
+            // The next pass tries again.
+            Err(error) if error.is_full_disk() => Ok(()),
+            written => written.map_err(|error| self.shared.end(&error)),
+        }
     }
 }

@@ -45,6 +45,8 @@ pub(super) struct Shared {
     pub damage: Damage,
     /// Set when a read fails without evidence of damage, so that the scrubber checks early.
     pub suspicion: AtomicBool,
+    /// Set from a write that has found the disk full until the flusher's next write.
+    pub lacks_room: AtomicBool,
     pub rows: Mutex<Rows>,
     /// The number of callers that wait for space to be reclaimed.
     pub defragmenting: AtomicU32,
@@ -80,7 +82,8 @@ pub(super) struct MarkPoint {
 
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// Batches that are not durable yet, oldest first. The tail's size limit bounds their number.
+    /// Batches that wait for their write or for their seal, oldest first. The tail's size limit
+    /// bounds their number.
     pub marks: VecDeque<MarkPoint>,
     /// Batches up to this log index may be flushed, because the WAL has synced them (W10).
     pub allowed: LogIndex,

@@ -354,7 +354,7 @@ fn describe(dir: &Directory, at: usize, listed: &Listed) -> Result<SnapshotFile,
 /// Copies the durable tail into a file of its own and seals it there.
 fn copy_tail(dir: &Directory, at: usize, tail: &UnsealedTail) -> Result<SnapshotFile, Error> {
     let path = dir.file(at);
-    // Require twice the tail's size, to fit a footer index too. A full disk would stop the member.
+    // Require twice the tail's size, to fit a footer index too.
     if !has_room(dir.disk(), 2 * tail.end).map_err(Error::read(&path))? {
         return Err(aborted(ErrorKind::StorageFull.into(), "copy", &path));
     }

@@ -143,10 +143,10 @@ impl Files {
             }
             return Err(no_space);
         }
-        let file = self
-            .disk
-            .open(&temporary, OpenMode::OpenOrCreate)
-            .context("create", shown)?;
+        let file = match self.disk.open(&temporary, OpenMode::OpenOrCreate) {
+            Err(error) if is_full(&error) => return Err(no_space),
+            opened => opened.context("create", shown)?,
+        };
         let allocated = file.set_len(start).and_then(|()| file.allocate_zeroed(end));
         if let Err(error) = allocated {
             if !is_full(&error) {

@@ -162,6 +162,8 @@ struct State {
     capacity: u64,
     /// The maximum total size of all files, in bytes.
     room: u64,
+    /// A second maximum, which the disk does not report.
+    quota: u64,
     latency: Latency,
     cost_ns: u64,
     operations: u64,
@@ -197,6 +199,7 @@ impl SimDisk {
             faults_done: 0,
             capacity: u64::MAX,
             room: u64::MAX,
+            quota: u64::MAX,
             latency: Latency::default(),
             cost_ns: 0,
             operations: 0,
@@ -282,6 +285,13 @@ impl SimDisk {
     pub fn set_free_bytes(&self, bytes: u64) {
         let mut state = self.lock();
         state.room = state.used().saturating_add(bytes);
+    }
+
+    /// Sets how many more bytes the files can use, but keeps reporting the same free space. Once
+    /// they are used up, no file can be created either.
+    pub fn set_quota(&self, bytes: u64) {
+        let mut state = self.lock();
+        state.quota = state.used().saturating_add(bytes);
     }
 
     /// Sets the free space to zero if `full` is true, and removes the limit otherwise.
@@ -531,6 +541,14 @@ impl State {
     fn check_room(&self, more: u64) -> io::Result<()> {
         if more > 0 && self.used().saturating_add(more) > self.room {
             return Err(ErrorKind::StorageFull.into());
+        }
+        self.check_quota(more)
+    }
+
+    fn check_quota(&self, more: u64) -> io::Result<()> {
+        let has_quota = self.quota < u64::MAX;
+        if has_quota && more > 0 && self.used().saturating_add(more) > self.quota {
+            return Err(ErrorKind::QuotaExceeded.into());
         }
         Ok(())
     }

@@ -15,6 +15,7 @@ use quorate_base::env::sim::SimDisk;
 use quorate_raft::{
     Entry, EntryId, Envelope, HardState, LogIndex, MemberId, Message, Persist, PersistId, Term,
 };
+use quorate_storage::revision_log::Flushed;
 use quorate_support::wait;
 use std::sync::Arc;
 use std::time::Duration;
@@ -190,4 +191,31 @@ fn f12_member_with_a_full_disk_waits_for_space_instead_of_exiting() {
         clock.advance(TICK);
         driver.turn(&mut batch).expect("nor does it now");
     }
+}
+
+#[test]
+fn f12_revision_log_that_exceeds_a_quota_does_not_count_as_a_hung_disk() {
+    let new = member();
+    let disk = deposed(&new);
+    let clock = Arc::new(HandClock::default());
+    let mut driver = driver_with(&disk, &new, clock.clone(), Vec::new());
+    driver.turn(&mut vec![replaced(&new)]).unwrap();
+    let mut batch = Vec::new();
+    while driver.core.raft().durable() < LogIndex(LAST) {
+        let completions = &driver.shared.turns.inbox;
+        completions.wait_and_drain(&mut batch, Duration::from_secs(10));
+        assert!(!batch.is_empty(), "the log did not advance");
+        driver.turn(&mut batch).unwrap();
+    }
+    disk.set_quota(0);
+    for _ in 0..700 {
+        let flushed = driver.core.store().log().flush_step();
+        assert_ne!(flushed.unwrap(), Flushed::Worked);
+        clock.advance(TICK);
+        driver.turn(&mut Vec::new()).expect("it does not hang");
+    }
+    disk.set_quota(u64::MAX);
+    let log = driver.core.store().log();
+    assert_eq!(log.flush_step().unwrap(), Flushed::Worked);
+    assert_eq!(log.synced(), id(2, LAST));
 }

@@ -4,6 +4,7 @@ mod compaction;
 mod crash;
 mod damage;
 mod format;
+mod full_disk;
 mod harness;
 mod model;
 mod repair;

@@ -20,6 +20,7 @@ impl Disk for SimDisk {
             }
             (None, OpenMode::CreateNew | OpenMode::OpenOrCreate) => {
                 state.node(parent(path))?;
+                state.check_quota(1)?;
                 let number = state.next_inode;
                 state.change(Change::Put(path.to_owned(), Node::File(number)))?;
                 state.next_inode += 1;
