@@ -285,11 +285,23 @@ impl<T: Small> Claim<T> {
             generation: self.generation,
             content,
         };
-        let file = &self.files[usize::from(self.generation.is_multiple_of(2))];
-        match overwrite(&**file, &record.encode()) {
+        match overwrite(self.newest(), &record.encode()) {
             Err(error) if is_full(&error) => Ok(()),
             written => written.context("write", || self.path.clone()),
         }
+    }
+
+    /// Writes `content` to both copies and syncs them. A full disk keeps the older value here too.
+    pub(crate) fn write_durably(&mut self, content: &T) -> Result<(), Error> {
+        for _ in 0..self.files.len() {
+            self.write(content.clone())?;
+            self.newest().sync().context("sync", || self.path.clone())?;
+        }
+        Ok(())
+    }
+
+    fn newest(&self) -> &dyn File {
+        &*self.files[usize::from(self.generation.is_multiple_of(2))]
     }
 }
 

@@ -438,7 +438,11 @@ fn begin_anew(
             .segments
             .first()
             .map_or(id, |segment| segment.id),
-        synced: found.survey.watermark,
+        synced: if damaged {
+            remains::watermark_for_repair(&found.survey)
+        } else {
+            found.survey.watermark
+        },
         base: shape.meta(),
     };
     let offset = header.bytes() as u32;

@@ -51,12 +51,38 @@ pub(crate) fn collect(survey: &Survey) -> Remains {
         };
         let follows_seal = at > 0 && scans[at - 1].next == Some(scan.id);
         reader.header(scan, follows_seal || scan.id == 1);
-        reader.records(scan, watermark.filter(|_| scan.flaw != Some(Flaw::Short)));
+        reader.records(scan, watermark.and_then(|it| torn_from(scan, it)));
     }
     Remains {
         end: reader.end(),
         remnants: reader.remnants,
     }
+}
+
+/// Returns the watermark for a segment that begins a repair. It covers everything that [`collect`]
+/// has relied on, so that later damage there cannot pass for a torn end and shorten the log.
+pub(crate) fn watermark_for_repair(survey: &Survey) -> Position {
+    let last = survey.segments.last();
+    let torn = last.and_then(|judged| torn_from(&judged.scan, survey.watermark));
+    torn.unwrap_or(Position {
+        segment: survey.next_id,
+        offset: 0,
+    })
+}
+
+/// Returns the first flaw that a crash can explain. A crash never shortens a file.
+fn torn_from(scan: &Scan, watermark: Position) -> Option<Position> {
+    if scan.flaw == Some(Flaw::Short) {
+        return None;
+    }
+    let mut flaws = scan.pieces.iter().filter_map(|piece| match *piece {
+        Piece::Gap { offset } | Piece::Header { offset, .. } => Some(Position {
+            segment: scan.id,
+            offset,
+        }),
+        Piece::Item(_) => None,
+    });
+    flaws.find(|flaw| *flaw >= watermark)
 }
 
 impl Reader {
@@ -85,10 +111,9 @@ impl Reader {
         self.ends_at(header.base.last);
     }
 
-    fn records(&mut self, scan: &Scan, watermark: Option<Position>) {
+    fn records(&mut self, scan: &Scan, torn: Option<Position>) {
         scan.items.iter().for_each(|item| self.item(item));
-        let segment = scan.id;
-        let is_torn = |offset| watermark.is_some_and(|it| Position { segment, offset } >= it);
+        let is_torn = |offset| torn.is_some_and(|torn| torn.offset == offset);
         for piece in &scan.pieces {
             match *piece {
                 Piece::Item(ref item) => self.item(item),

@@ -4,7 +4,7 @@ use super::tests::{entries, id, options, persist};
 use super::{Remains, Wal};
 use crate::Verdict;
 use crate::revision_log::Scrubbed;
-use quorate_base::env::sim::SimDisk;
+use quorate_base::env::sim::{Loss, SimDisk};
 use quorate_raft::{EntryId, LogIndex, SnapshotMeta, entries_between};
 
 const FIRST: &str = "wal/00000001.wal";
@@ -75,6 +75,63 @@ fn damage_that_may_hide_a_repair_makes_the_end_unknown() {
         assert_eq!(remains(&disk, 3).end, Some(id(2, 4)));
         disk.flip("wal/00000002.wal", byte, 0);
         assert_eq!(remains(&disk, 4).end, None);
+    }
+}
+
+/// Returns a log that ends at 2/6, and the offset of its end. No watermark covers the last two entries.
+fn killed_after_a_sync() -> (SimDisk, usize) {
+    let (disk, mut wal) = truncated();
+    wal.append(&[persist(4, entries(2, 5..=6, 100))]).unwrap();
+    wal.sync().unwrap();
+    (disk, wal.synced().offset as usize)
+}
+
+#[test]
+fn end_of_a_truncated_segment_is_unknown_also_without_its_header() {
+    let (intact, end) = killed_after_a_sync();
+    for kept in (end - 600..end).step_by(3) {
+        let disk = intact.fork(1);
+        disk.overwrite(FIRST, &intact.bytes(FIRST)[..kept]);
+        disk.flip(FIRST, 20, 0);
+        assert_eq!(remains(&disk, 2).end, None, "{kept}");
+    }
+}
+
+#[test]
+fn damage_during_a_repair_never_moves_the_end_of_the_log_back() {
+    let (intact, end) = killed_after_a_sync();
+    let flipped = intact.fork(1);
+    flipped.flip(FIRST, 4096 + 60, 0);
+    let shortened = intact.fork(1);
+    shortened.overwrite(FIRST, &intact.bytes(FIRST)[..end - 8]);
+    for (repairing, known) in [(flipped, Some(id(2, 6))), (shortened, None)] {
+        assert_eq!(remains(&repairing, 2).end, known);
+        assert_eq!(remains(&repairing, 3).end, known);
+        for byte in (end - 600..end - 8).step_by(7) {
+            let disk = repairing.fork(1);
+            let mut bytes = disk.bytes(FIRST);
+            bytes.truncate(byte);
+            bytes.resize(intact.bytes(FIRST).len(), 0);
+            disk.overwrite(FIRST, &bytes);
+            let found = remains(&disk, 4).end;
+            assert!(found.is_none() || found == known, "{byte}: {found:?}");
+        }
+    }
+}
+
+#[test]
+fn end_of_the_log_is_unknown_if_the_segment_of_a_finished_repair_is_missing() {
+    let (disk, _) = truncated();
+    disk.flip(FIRST, 4096 + 60, 0);
+    let (mut wal, _) = Wal::open(disk.door(), "wal", options(2)).unwrap();
+    wal.append(&[persist(4, entries(4, 1..=5, 100))]).unwrap();
+    wal.repaired().unwrap();
+    disk.lose_power(Loss::Unsynced);
+    disk.remove_file("wal/00000002.wal");
+    for lost in ["wal/watermark", "wal/watermark.copy"] {
+        let disk = disk.fork(1);
+        disk.remove_file(lost);
+        assert_eq!(remains(&disk, 3).end, None, "{lost}");
     }
 }
 

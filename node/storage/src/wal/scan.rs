@@ -128,8 +128,19 @@ pub(crate) fn scan(bytes: &[u8], id: u32, log_id: &[u8; 16]) -> Scan {
     };
     if scan.next.is_none() {
         scan.pieces.push(Piece::Gap { offset });
+        // Without a header the capacity is unknown, but a segment always has space for its seal.
+        if scan.header.is_none() && offset > 0 && !has_record_space(bytes, &mut reader, offset) {
+            scan.flaw = Some(Flaw::Short);
+        }
     }
     scan
+}
+
+/// Returns whether the file is long enough for the record at `offset`, or else for an empty one.
+fn has_record_space(bytes: &[u8], reader: &mut HeaderReader, offset: u32) -> bool {
+    let rest = &bytes[offset as usize..];
+    let header = reader.read(rest, offset);
+    record::record_bytes(header.map_or(0, |header| header.payload_bytes)) <= rest.len()
 }
 
 /// Follows the chain of records. Returns the flaw that ended it, or `None` for a seal.
