@@ -245,7 +245,7 @@ impl<T: Small> Twin<T> {
 }
 
 /// A two-copy record for facts that stay true, such as "synced up to here". Writes alternate
-/// between the copies and are not synced, so an interrupted write leaves the older value intact.
+/// between the copies without a sync, so an interrupted write leaves the older value intact.
 pub(crate) struct Claim<T> {
     files: [Box<dyn File>; 2],
     path: String,
@@ -291,7 +291,7 @@ impl<T: Small> Claim<T> {
         }
     }
 
-    /// Writes `content` to both copies and syncs them. A full disk keeps the older value here too.
+    /// Writes `content` to both copies like [`Self::write`], and syncs each before the next.
     pub(crate) fn write_durably(&mut self, content: &T) -> Result<(), Error> {
         for _ in 0..self.files.len() {
             self.write(content.clone())?;

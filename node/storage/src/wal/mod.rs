@@ -330,8 +330,6 @@ impl Wal {
                 return Ok(());
             }
             wal.reserve(&[])?;
-            // No seal names the segment that began the repair, so only this reveals its loss.
-            wal.copy.write_durably(&wal.context.synced)?;
             wal.put(Kind::Repaired, at(0), |_| {})?;
             wal.write()?;
             wal.data_end = wal.end;

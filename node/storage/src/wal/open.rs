@@ -294,7 +294,10 @@ impl Examined {
         let copy = Claim::open(&*disk, &name, options.log_id, &found.copy)?;
         // From here on we rely on directory entries that an earlier process may not have synced.
         disk.sync_dir(&dir).context("sync", || disk.display(&dir))?;
-        let wal = continue_log(&disk, &dir, options, &found, &recovered, slots, copy)?;
+        let mut wal = continue_log(&disk, &dir, options, &found, &recovered, slots, copy)?;
+        // Later damage to what this start has found must not pass for a torn end. This also reveals
+        // the loss of a segment that begins a repair, because no seal names such a segment.
+        wal.copy.write_durably(&wal.context.synced)?;
         Ok((wal, recovered))
     }
 }

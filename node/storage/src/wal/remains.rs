@@ -70,8 +70,9 @@ pub(crate) fn watermark_for_repair(survey: &Survey) -> Position {
     })
 }
 
-/// Returns the first flaw that a crash can explain. A crash never shortens a file.
+/// Returns the first flaw that a crash can explain.
 fn torn_from(scan: &Scan, watermark: Position) -> Option<Position> {
+    // A crash never shortens a file.
     if scan.flaw == Some(Flaw::Short) {
         return None;
     }

@@ -78,7 +78,7 @@ fn damage_that_may_hide_a_repair_makes_the_end_unknown() {
     }
 }
 
-/// Returns a log that ends at 2/6, and the offset of its end. No watermark covers the last two entries.
+/// Returns a log that ends at 2/6, and its length. No watermark covers the last two entries.
 fn killed_after_a_sync() -> (SimDisk, usize) {
     let (disk, mut wal) = truncated();
     wal.append(&[persist(4, entries(2, 5..=6, 100))]).unwrap();
@@ -98,7 +98,7 @@ fn end_of_a_truncated_segment_is_unknown_also_without_its_header() {
 }
 
 #[test]
-fn damage_during_a_repair_never_moves_the_end_of_the_log_back() {
+fn records_that_are_lost_during_a_repair_do_not_pass_for_a_torn_end() {
     let (intact, end) = killed_after_a_sync();
     let flipped = intact.fork(1);
     flipped.flip(FIRST, 4096 + 60, 0);
@@ -115,6 +115,40 @@ fn damage_during_a_repair_never_moves_the_end_of_the_log_back() {
             disk.overwrite(FIRST, &bytes);
             let found = remains(&disk, 4).end;
             assert!(found.is_none() || found == known, "{byte}: {found:?}");
+        }
+    }
+}
+
+#[test]
+fn damage_to_an_entry_that_a_start_has_found_does_not_pass_for_a_torn_end() {
+    let (disk, end) = killed_after_a_sync();
+    drop(Wal::open(disk.door(), "wal", options(2)).unwrap());
+    disk.lose_power(Loss::Unsynced);
+    disk.flip(FIRST, end - 20, 0);
+    assert_eq!(remains(&disk, 3).end, Some(id(2, 6)));
+}
+
+#[test]
+fn interrupted_start_of_a_repair_keeps_the_end_of_the_log() {
+    let repairing = SimDisk::new(1);
+    let (mut wal, _) = Wal::open(repairing.door(), "wal", options(1)).unwrap();
+    for (index, bytes) in [(1, 8000), (2, 5000), (3, 100)] {
+        wal.append(&[persist(1, entries(1, index..=index, bytes))])
+            .unwrap();
+        wal.sync().unwrap();
+    }
+    let end = wal.synced().offset as usize;
+    repairing.flip(FIRST, 4096 + 60, 0);
+    assert_eq!(remains(&repairing, 2).end, Some(id(1, 3)));
+    for stop in 0.. {
+        let disk = repairing.fork(1);
+        disk.stop_after(stop);
+        let has_started = Wal::open(disk.door(), "wal", options(3)).is_ok();
+        disk.lose_power(Loss::Unsynced);
+        disk.flip("wal/00000002.wal", end - 20, 0);
+        assert_eq!(remains(&disk, 4).end, Some(id(1, 3)), "{stop}");
+        if has_started {
+            break;
         }
     }
 }
