@@ -283,6 +283,8 @@ pub fn needing_root(failure: Failure) -> Failure {
 const CHECK_PERMISSIONS: &str = "Check the user's permissions with `quorate user get NAME` and `quorate role get ROLE`. \
      A client of a keyspace cannot run administrative commands, and a former one \
      (`quorate keyspace list --tombstones`) can run none.";
+const NO_LOGIN: &str = "user name is empty";
+const WRONG_LOGIN: &str = "authentication failed";
 const SPLIT_REQUEST: &str = "Split the request, or raise --max-request-bytes on the members.";
 
 /// Pairs of a substring of a member's error message and the advice to print with that error.
@@ -353,7 +355,16 @@ const REMEDIES: &[(&str, &str)] = &[
         "Only a voting member can become the leader. See `quorate member list`.",
     ),
     (
-        "user name is empty",
+        WRONG_LOGIN,
+        "Check the user name and the password. Unless --user has the password, it is read from \
+         QUORATE_PASSWORD if that is set.",
+    ),
+    (
+        "role name not found",
+        "`quorate role list` shows the roles.",
+    ),
+    (
+        NO_LOGIN,
         "Authentication is enabled. Log in with --user NAME. A client certificate identifies a \
          user only if the members run with --client-cert-auth.",
     ),
@@ -392,6 +403,12 @@ fn remedy(text: &str) -> &'static str {
         .iter()
         .find(|(part, _)| text.contains(part))
         .map_or("", |(_, remedy)| remedy)
+}
+
+/// Returns the remedy if one of these errors rejects the login. The member is then not at fault.
+pub fn login_remedy<'a>(mut errors: impl Iterator<Item = &'a str>) -> Option<&'static str> {
+    let is_of_login = |error: &&str| error.contains(NO_LOGIN) || error.contains(WRONG_LOGIN);
+    errors.find(is_of_login).map(remedy)
 }
 
 #[cfg(test)]

@@ -98,10 +98,16 @@ fn user_is_limited_to_the_permissions_of_its_roles() {
         quorate put app/a 1; quorate user get ada; quorate history app/a | grep -o ada
         quorate watch b 2>&1 | grep -o 'permission denied'
         quorate snapshot save backup.db 2>&1 | grep -o 'needs the root role'
+        for probe in status endpoint-health; do
+          (unset QUORATE_USER; quorate $probe 2>&1) | grep -o 'Log in with --user'
+          quorate --user root $probe 2>&1 | grep -o QUORATE_PASSWORD
+        done
+        quorate --user root:secret user grant-role ada apps 2>&1 | grep -o 'quorate role list'
         quorate --user root:secret user list";
     assert_eq!(
         output(spawn(&Cluster::start(), script)),
         "enabled Authentication is enabled OK app ada permission denied \
-         needs the root role ada root "
+         needs the root role Log in with --user QUORATE_PASSWORD Log in with --user \
+         QUORATE_PASSWORD quorate role list ada root "
     );
 }

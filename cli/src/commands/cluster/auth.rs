@@ -151,15 +151,15 @@ pub async fn run(args: AuthArgs, common: &Common) -> Result<(), Failure> {
     match args.verb {
         AuthVerb::Enable => {
             let call = rpc!(auth.auth_enable(pb::AuthEnableRequest {}));
-            client.write("auth", call).await?;
+            client.write("enable", call).await?;
         }
         AuthVerb::Disable => {
             let call = rpc!(auth.auth_disable(pb::AuthDisableRequest {}));
-            client.write("auth", call).await?;
+            client.write("disable", call).await?;
         }
         AuthVerb::Status => {
             let call = rpc!(auth.auth_status(pb::AuthStatusRequest {}));
-            let status = client.read("auth", call).await?;
+            let status = client.read("status", call).await?;
             let word = if status.enabled {
                 "enabled"
             } else {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::{member, status};
-use crate::client::{Client, rpc};
+use crate::client::{Client, login_remedy, rpc};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::colours::Colours;
@@ -65,8 +65,10 @@ pub async fn run(args: &EndpointHealthArgs, common: &Common) -> Result<(), Failu
     if sick.is_empty() {
         return Ok(());
     }
+    let remedy = login_remedy(results.iter().filter_map(|health| health.error.as_deref()));
+    let remedy = remedy.unwrap_or("Check `quorate status` and the members' logs.");
     Err(Failure::refused(format!(
-        "{} of {} endpoints are unhealthy: {}. Check `quorate status` and the members' logs.",
+        "{} of {} endpoints are unhealthy: {}. {remedy}",
         sick.len(),
         results.len(),
         sick.join(", ")

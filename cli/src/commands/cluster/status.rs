@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tonic::Status;
 
 use super::{feature_level, member};
-use crate::client::{Client, rpc};
+use crate::client::{Client, login_remedy, rpc};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::text::printable;
@@ -80,8 +80,10 @@ pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
     if silent.is_empty() {
         return Ok(());
     }
+    let remedy = login_remedy(silent.iter().map(String::as_str));
+    let remedy = remedy.unwrap_or("Check that the members are running.");
     Err(Failure::refused(format!(
-        "{} of {} endpoints did not return a status: {}. Check that the members are running.",
+        "{} of {} endpoints did not return a status: {}. {remedy}",
         silent.len(),
         answers.len(),
         silent.join(", ")
