@@ -123,6 +123,6 @@ fn saving_a_snapshot_reports_that_it_replaced_a_file() {
     assert_eq!(run(&cluster, save), "");
     assert_eq!(
         run(&cluster, save),
-        "quorate snapshot: replaced the existing file backup.db. "
+        "Replaced the existing file backup.db. "
     );
 }

@@ -144,6 +144,20 @@ impl Catalog {
         timelines.chain(kept).max().unwrap_or(0)
     }
 
+    /// Fails unless the archive at `url` has a timeline or a kept snapshot.
+    pub fn check_has_backups(&self, url: &str) -> Result<(), Error> {
+        if !self.timelines.is_empty() || !self.kept.is_empty() {
+            return Ok(());
+        }
+        Err(match self.others.first() {
+            Some(other) => Error::Target(format!(
+                "{url} is not an archive, but has entries such as {other:?}. Use the URL that the \
+                 cluster backs up to, not its parent"
+            )),
+            None => Error::Empty(url.to_owned()),
+        })
+    }
+
     /// Finds the timeline whose name starts with `prefix`.
     pub fn find(&self, prefix: &str) -> Result<&Timeline, Error> {
         let all = self.timelines.iter();
@@ -151,6 +165,10 @@ impl Catalog {
             .filter(|timeline| !prefix.is_empty() && timeline.name.to_string().starts_with(prefix));
         match Vec::from_iter(found)[..] {
             [timeline] => Ok(timeline),
+            [] if prefix.starts_with(KEPT) => Err(Error::Target(format!(
+                "{prefix:?} is not a timeline. To use a kept snapshot, append its name to the \
+                 archive's URL, as in URL/{KEPT}/NAME"
+            ))),
             [] => Err(Error::Target(format!(
                 "the archive has no timeline {prefix:?}. `quorate backup list` shows the timelines"
             ))),

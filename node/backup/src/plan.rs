@@ -183,16 +183,11 @@ fn check_is_undisputed(catalog: &Catalog, found: &Timeline, target: Target) -> R
 
 fn check_is_archive(archive: &Archive, catalog: &Catalog) -> Result<(), Error> {
     let url = &archive.url;
-    match (catalog.kept.keys().next(), catalog.others.first()) {
-        _ if !catalog.timelines.is_empty() => Ok(()),
-        (Some(name), _) => Err(Error::Target(format!(
+    match catalog.kept.keys().next() {
+        Some(name) if catalog.timelines.is_empty() => Err(Error::Target(format!(
             "{url} has only kept snapshots. Restore one by its URL, such as {url}/{KEPT}/{name}"
         ))),
-        (None, Some(other)) => Err(Error::Target(format!(
-            "{url} is not an archive, but has entries such as {other:?}. Use the URL that the \
-             cluster backs up to"
-        ))),
-        (None, None) => Err(Error::Empty(url.clone())),
+        _ => catalog.check_has_backups(url),
     }
 }
 
@@ -380,7 +375,7 @@ fn not_covered(spans: &[Span], target: Target) -> Error {
     let after = starts
         .filter(|from| !target.includes(*from))
         .min_by_key(key);
-    Error::Target(match (before, after) {
+    let why = match (before, after) {
         (Some(before), Some(after)) => format!(
             "{target} is in a gap of the archive. The nearest points that can be restored are \
              {before} and {after}"
@@ -393,5 +388,11 @@ fn not_covered(spans: &[Span], target: Target) -> Error {
             format!("{target} is before the first point that can be restored, {after}")
         }
         (None, None) => format!("{target} is not in the archive"),
+    };
+    Error::Target(match target {
+        Target::Revision(1_000_000_000..) => {
+            format!("{why}. A number is a revision, not a Unix time. Write a time in RFC 3339")
+        }
+        _ => why,
     })
 }

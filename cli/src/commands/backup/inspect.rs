@@ -2,7 +2,7 @@
 
 use clap::{ArgGroup, Args};
 use quorate_api::moment::shown;
-use quorate_backup::{ALIVE_MS, Catalog, Error, Opener, Point, Timeline, prune, verify};
+use quorate_backup::{ALIVE_MS, Catalog, Opener, Point, Timeline, prune, verify};
 use serde_json::{Value, json};
 
 use super::archive::{self, AccessArgs, work};
@@ -77,16 +77,8 @@ impl ListArgs {
         work("Listing", move |_| {
             let archive = opener()?;
             let catalog = Catalog::read(&archive)?;
-            match catalog.others.first() {
-                _ if !catalog.timelines.is_empty() || !catalog.kept.is_empty() => Ok((opener, catalog)),
-                Some(other) => Err(Error::Target(format!(
-                    "{0} is not an archive, but has entries such as {other:?}. Use the URL that the \
-                     cluster backs up to, which may be {0}/{1}",
-                    archive.url,
-                    other.escape_debug()
-                ))),
-                None => Err(Error::Empty(archive.url)),
-            }
+            catalog.check_has_backups(&archive.url)?;
+            Ok((opener, catalog))
         })
         .await
     }

@@ -17,7 +17,7 @@ use crate::input::key_bytes;
 use crate::input::past::When;
 use crate::options::{Common, Format};
 use crate::output::difference::{self, Preview};
-use crate::output::{Printer, counted, shown};
+use crate::output::{self, Printer, counted, shown};
 
 /// Options of `diff`.
 #[derive(Args, Debug)]
@@ -151,6 +151,9 @@ pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
             eprintln!("The key had a lease. It is restored without one.");
         }
     } else if !args.preview.approves(&printer, &mut all, true)? {
+        if !args.prefix {
+            output::hint("Add --prefix to revert all keys that start with this one.");
+        }
         return Ok(());
     }
     changes::apply(&client, &all, drop).await?;

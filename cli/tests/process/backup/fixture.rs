@@ -145,6 +145,8 @@ fn backup_commands_explain_wrong_encryption_keys_urls_and_options() {
             "is not encrypted",
         ),
         ("backup verify plain --timeline=1999", "has no timeline"),
+        ("backup verify plain --timeline=kept/early", "URL/kept/NAME"),
+        ("export --archive plain --at 1799024789", "not a Unix time"),
         ("backup verify .", "is not an archive"),
         ("backup list .", "is not an archive"),
         ("backup list s3://bucket/path", "a bucket needs credentials"),

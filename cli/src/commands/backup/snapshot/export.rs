@@ -165,10 +165,7 @@ pub fn finish(part: Part, file: &Path, saved: Saved, common: &Common) -> Result<
     let replaces = file.exists();
     let bytes = part.finish().map_err(|error| failed(file, &error))?;
     if replaces {
-        eprintln!(
-            "quorate snapshot: replaced the existing file {}.",
-            file.display()
-        );
+        eprintln!("Replaced the existing file {}.", file.display());
     }
     let member = saved.member.map(hex);
     let row = vec![
