@@ -72,9 +72,9 @@
       remedies: [*correct]
     - reasons: [StepFailed]
       kind: Problem
-      meaning: A step has failed more than once, and the message quotes the error. The operator retries every 30 seconds, and immediately when the spec changes. Repairs and scaling that do not depend on the step continue.
+      meaning: A step has failed more than once, and the message quotes the error. Repairs and scaling that do not depend on the step continue.
       remedies:
-        - text: Fix the cause that the message names, such as a policy, a quota, a missing permission or another object with the same name. The operator retries every 30 seconds.
+        - text: Fix the cause that the message names, such as a policy, a quota, a missing permission or another object with the same name. The operator retries every 30 seconds, and immediately when the spec changes.
     - reasons: [PasswordMissing]
       kind: Problem
       meaning: A Secret that `spec.auth` names is missing, unreadable, or has no valid key `password`. A new cluster waits for it. An existing cluster keeps its current [users and roles](operations/users.md).
@@ -279,7 +279,7 @@
         - text: Put the CAs of all peer certificates into ca.crt of each peer Secret, or revert spec.tls.peer.
     - reasons: [NotInForce, CertificatesMissing]
       kind: Problem
-      meaning: The spec requires TLS, but a member does not use it, or the provided certificates are expired, unreadable or issued for other names. A new cluster does not start. Existing members keep their current certificates.
+      meaning: The spec requires TLS, but a member does not use it, or the provided certificates are expired, unreadable or issued for other names. A new cluster does not start. Existing members keep their current certificates. `quorate up` has no TLS, so it reports `NotInForce` and serves in plaintext.
       remedies:
         - text: Put valid certificates with the required names into the Secret that the message names. No restart is needed.
     - reasons: [Expiring]
