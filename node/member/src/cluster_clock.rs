@@ -5,7 +5,7 @@
 //! peer. If a majority of the known clocks agrees on a different time, that time is used instead.
 
 use quorate_kv::CLOCK_TOLERANCE_MS;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How long an unconfirmed wall clock jump is ignored, and how long a peer's time stays valid.
 const HOLD_MS: u64 = 60_000;
@@ -42,6 +42,8 @@ pub struct ClusterClock {
     earlier: Option<(i64, u64)>,
     /// For each peer, its wall clock's offset from our monotonic clock, and when it was measured.
     peers: BTreeMap<u64, (i64, u64)>,
+    /// The members that were removed from the cluster.
+    removed: BTreeSet<u64>,
 }
 
 fn offset(unix_ms: u64, monotonic_ms: u64) -> i64 {
@@ -61,6 +63,12 @@ impl ClusterClock {
             let offset = offset(unix_ms, sent_ms.midpoint(now_ms));
             self.peers.insert(peer, (offset, now_ms));
         }
+    }
+
+    /// Leaves a removed member out of the majority, because its machine may rejoin with a new ID.
+    /// Its last time can still contradict a jump of our clock.
+    pub(crate) fn note_removal(&mut self, peer: u64) {
+        self.removed.insert(peer);
     }
 
     /// Returns the trusted time, given the wall clock and the monotonic clock.
@@ -122,9 +130,14 @@ impl ClusterClock {
 
     /// Returns the clock offset that a majority of all clocks agrees on, if it differs from `own`.
     fn outvoted(&self, own: i64) -> Option<i64> {
-        let votes = |offset: i64| self.offsets().filter(|it| agree(*it, offset)).count();
-        let mut others = self.offsets().filter(|it| !agree(*it, own));
-        others.find(|it| 2 * votes(*it) > self.peers.len() + 1)
+        let offsets = || {
+            let peers = self.peers.iter();
+            let members = peers.filter(|(peer, _)| !self.removed.contains(peer));
+            members.map(|(_, (offset, _))| *offset)
+        };
+        let votes = |offset: i64| offsets().filter(|it| agree(*it, offset)).count();
+        let mut others = offsets().filter(|it| !agree(*it, own));
+        others.find(|it| 2 * votes(*it) > offsets().count() + 1)
     }
 }
 

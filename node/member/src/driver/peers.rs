@@ -148,6 +148,7 @@ impl Driver {
             self.hints.remove(&id);
             self.transport.disconnect(id);
             self.metrics.network.forget(self.core.id(), id);
+            self.shared.time.lock().note_removal(id);
             self.gone.insert(id);
         }
         let failed = |error| {

@@ -44,7 +44,7 @@ pub const TERM: u64 = 2;
 /// The last index that is applied and durable before the snapshot is installed.
 pub const OLD: u64 = 5;
 /// Where the log ends before the installation.
-const LOGGED: u64 = 10;
+pub const LOGGED: u64 = 10;
 /// The last index of the snapshot.
 pub const NEW: u64 = 40;
 /// The leader's member ID.
