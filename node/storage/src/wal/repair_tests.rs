@@ -120,7 +120,7 @@ fn records_that_are_lost_during_a_repair_do_not_pass_for_a_torn_end() {
 }
 
 #[test]
-fn damage_to_an_entry_that_a_start_has_found_does_not_pass_for_a_torn_end() {
+fn entry_that_a_start_has_found_does_not_pass_for_a_torn_end() {
     let (disk, end) = killed_after_a_sync();
     drop(Wal::open(disk.door(), "wal", options(2)).unwrap());
     disk.lose_power(Loss::Unsynced);
@@ -154,7 +154,7 @@ fn interrupted_start_of_a_repair_keeps_the_end_of_the_log() {
 }
 
 #[test]
-fn end_of_the_log_is_unknown_if_the_segment_of_a_finished_repair_is_missing() {
+fn missing_segment_of_a_finished_repair_makes_the_end_unknown() {
     let (disk, _) = truncated();
     disk.flip(FIRST, 4096 + 60, 0);
     let (mut wal, _) = Wal::open(disk.door(), "wal", options(2)).unwrap();
