@@ -8,7 +8,7 @@
 //! has the same content, or nothing has relied on the lost one yet. If both are missing, the caller
 //! must determine by other means whether the record ever existed.
 //!
-//! [`Claim`] is for statements that remain true whenever they reach the disk. It is never synced.
+//! [`Claim`] is for statements that remain true whenever they reach the disk. A sync is optional.
 //!
 //! This module must not know what a record contains.
 //!
