@@ -42,6 +42,8 @@ pub struct Restored {
     pub hard_state: HardState,
     /// The latest snapshot, or the base of the log. In a new cluster, `last` is 0/0 and the
     /// membership is the initial one. A joining member uses the default, with an empty membership.
+    /// It cannot make a snapshot until it has applied a membership entry. To avoid that wait, start
+    /// a new cluster with the default too, and put the initial membership in entry 1/1.
     pub snapshot: SnapshotMeta,
     /// The consecutive entries after `snapshot.last`. They may start below `applied`.
     pub entries: Vec<Entry>,

@@ -42,10 +42,14 @@ impl Node {
         self.common.log.membership()
     }
 
-    /// Returns the membership in effect at `index` and the index of its entry, or `None` below the
-    /// in-memory log. A snapshot that ends at `index` must carry both (C10).
+    /// Returns the membership in effect at `index` and the index of its entry. A snapshot that ends
+    /// at `index` must carry both (C10).
+    ///
+    /// Returns `None` below the in-memory log, and before the first membership that a joining
+    /// member has received. The driver must then neither snapshot nor trim the log at `index`.
     pub fn membership_at(&self, index: LogIndex) -> Option<(&Membership, LogIndex)> {
-        self.common.log.membership_at(index)
+        let found = self.common.log.membership_at(index);
+        found.filter(|(membership, _)| !membership.is_empty())
     }
 
     /// The entries after `after` up to `up_to`, to be applied again to a state machine that has
