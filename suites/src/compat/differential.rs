@@ -145,9 +145,9 @@ fn play(endpoint: String, options: &Options) -> Result<Record> {
         &json!({"user": "root", "role": "root"}),
     )?;
     let mut generator = Generator {
-        state: options.seed,
         revision: 1,
         is_sloppy: true,
+        ..Generator::new(options.seed)
     };
     for number in 1..=options.requests {
         if number % ROUND == 0 {
@@ -180,8 +180,8 @@ fn play(endpoint: String, options: &Options) -> Result<Record> {
         }
         session.ask(who, path, &body)?;
         while generator.revision < session.revision {
-            generator.revision += 1;
             let events = masked("", all.message()?.context("the watch stream closed")?);
+            generator.advance(&events);
             session.record.push((
                 format!("events of {}", generator.revision),
                 format!("200 {events}"),

@@ -6,6 +6,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 const KEYS: [&[u8]; 9] = [
     b"a", b"a/", b"a/1", b"a/2", b"a0", b"b", b"b\0", b"c", b"\xff",
@@ -18,6 +19,8 @@ pub struct Generator {
     pub revision: i64,
     /// Whether requests may be malformed.
     pub is_sloppy: bool,
+    /// The revisions that changed one key more than once.
+    pub rewrites: BTreeSet<i64>,
 }
 
 impl Generator {
@@ -27,6 +30,19 @@ impl Generator {
             state,
             revision: 0,
             is_sloppy: false,
+            rewrites: BTreeSet::new(),
+        }
+    }
+
+    /// Advances to the next revision, given the watch response that has its events.
+    pub fn advance(&mut self, response: &Value) {
+        self.revision += 1;
+        let events = response["result"]["events"].as_array();
+        let mut keys = BTreeSet::new();
+        for event in events.into_iter().flatten() {
+            if !keys.insert(event["kv"]["key"].as_str()) {
+                self.rewrites.insert(self.revision);
+            }
         }
     }
 
@@ -143,6 +159,16 @@ impl Generator {
         json!({"compare": compare, "success": success, "failure": failure})
     }
 
+    /// Avoids the revisions that deleted a key and put it again. A compaction at such a revision
+    /// makes etcd 3.7.3 lose the key, and exit at the next read of it.
+    fn compaction(&mut self) -> Value {
+        let mut revision = self.revision(1);
+        while self.rewrites.contains(&revision) {
+            revision -= 1;
+        }
+        json!({"revision": revision})
+    }
+
     /// Generates a request, and returns its path after `/v3/` and its body.
     pub fn request(&mut self) -> (&'static str, Value) {
         match self.below(100) {
@@ -150,7 +176,7 @@ impl Generator {
             22..44 => ("kv/put", self.put(true)),
             44..48 => ("kv/deleterange", self.delete()),
             48..68 => ("kv/txn", self.txn(0)),
-            68 => ("kv/compaction", json!({"revision": self.revision(1)})),
+            68 => ("kv/compaction", self.compaction()),
             69..73 => (
                 "lease/grant",
                 json!({"ID": self.lease(), "TTL": self.pick(&[9000, 99_999, 9_000_000_001_i64])}),
@@ -238,5 +264,24 @@ impl Generator {
                 json!({}),
             ),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn compactions_avoid_a_revision_that_changed_a_key_twice() {
+        let mut generator = Generator::new(1);
+        for keys in [["YQ==", "Yg=="], ["Yg==", "Yg=="], ["Yg==", "Yw=="]] {
+            let events = keys.map(|key| json!({"kv": {"key": key}}));
+            generator.advance(&json!({"result": {"events": events}}));
+        }
+        let revisions = (0..1000).filter_map(|_| generator.compaction()["revision"].as_i64());
+        assert_eq!(
+            revisions.collect::<BTreeSet<_>>(),
+            BTreeSet::from([0, 1, 3, 4, 5])
+        );
     }
 }

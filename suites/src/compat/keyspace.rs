@@ -38,9 +38,9 @@ pub fn play(endpoint: String, is_confined: bool, requests: usize, seed: u64) -> 
     };
     let mut all = watch_everything(&gateway, token, requests)?;
     let [mut own, mut other] = [seed, !seed].map(|state| Generator {
-        state,
         revision: 1,
         is_sloppy: true,
+        ..Generator::new(state)
     });
     // Maps the tenant's consecutive revisions to the server's, starting with the empty store.
     let mut revisions = vec![current()?];
@@ -68,8 +68,8 @@ pub fn play(endpoint: String, is_confined: bool, requests: usize, seed: u64) -> 
         renumber(&mut answers, &to_own);
         record.push((asked, format!("{status} {}", masked(path, answers))));
         while own.revision < revisions.len() as i64 {
-            own.revision += 1;
             let mut events = all.message()?.context("the watch stream closed")?;
+            own.advance(&events);
             renumber(&mut events, &to_own);
             let events = format!("200 {}", masked("", events));
             record.push((format!("events of {}", own.revision), events));
