@@ -40,7 +40,7 @@
 //! # The contract
 //!
 //! The documentation of the [`Output`] fields specifies the order in which they can be carried out.
-//! That order is the only rule that a driver must follow. In short:
+//! A driver must follow that order, and the one condition of [`Node::trim`]. In short:
 //!
 //! - `messages` can be sent immediately.
 //! - An element of `after_persist` can be sent when its write and all earlier writes are durable.

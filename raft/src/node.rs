@@ -297,6 +297,9 @@ impl Node {
 
     /// Forgets entries, up to `up_to` or as far as they are applied and durable here. Peers that
     /// still need them will get a snapshot.
+    ///
+    /// A joining member must keep its log until it has applied a membership entry, because it
+    /// cannot make a snapshot before that.
     pub fn trim(&mut self, up_to: LogIndex) {
         self.common.log.trim(up_to.min(self.droppable()));
     }

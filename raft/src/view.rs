@@ -46,7 +46,7 @@ impl Node {
     /// at `index` must carry both (C10).
     ///
     /// Returns `None` below the in-memory log, and before the first membership that a joining
-    /// member has received. The driver must then neither snapshot nor trim the log at `index`.
+    /// member has received. No snapshot can end at such an index.
     pub fn membership_at(&self, index: LogIndex) -> Option<(&Membership, LogIndex)> {
         let found = self.common.log.membership_at(index);
         found.filter(|(membership, _)| !membership.is_empty())

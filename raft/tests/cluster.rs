@@ -369,7 +369,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the metadata of a snapshot of `id` at `index`, or `None` if that index is trimmed.
+    /// Returns the metadata of a snapshot of `id` at `index`, or `None` if none can end there.
     pub fn snapshot_meta(&self, id: MemberId, index: LogIndex) -> Option<SnapshotMeta> {
         let node = self.node(id);
         let (membership, membership_index) = node.membership_at(index)?;
@@ -390,7 +390,7 @@ impl Cluster {
         let index = node.status().applied.min(node.durable());
         let meta = self
             .snapshot_meta(id, index)
-            .expect("applied entries are at or above the base");
+            .expect("the member has applied a membership");
         let data = self.member(id).applied.range(..=index);
         (
             meta,
