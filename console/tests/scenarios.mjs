@@ -7,7 +7,7 @@ import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync } from "node:fs";
 import { createServer } from "node:http";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { LOOKS, linkTo } from "./browser.mjs";
 import { Store, base64, program, scratch, underLoad, until, withArchive } from "./cluster.mjs";
 import { pod } from "./kubernetes.mjs";
@@ -938,8 +938,8 @@ export const withoutUsers = {
         .locator("dt:text('Restorable to') + dd", { hasText: `revision ${revision}` })
         .waitFor();
       const command = await reader.role("group", "Restore command").textContent();
-      const env = { PATH: `${dirname(program)}:${process.env.PATH}` };
-      execFileSync("sh", ["-c", command], { cwd, env, stdio: "pipe" });
+      const script = `quorate() { "$QUORATE_BIN" "$@"; }; ${command}`;
+      execFileSync("sh", ["-c", script], { cwd, env: { QUORATE_BIN: program }, stdio: "pipe" });
       await reader.audit();
     } finally {
       await solo.stop();
