@@ -25,6 +25,9 @@ const FLAGS: &[&str] = &[
     "--snapshot-catchup-entries=10",
     "--feature-gates=InitialCorruptCheck=true",
 ];
+/// A leader keeps the entries that a member lacks until that member has been silent for an election
+/// timeout. This is twice the default timeout.
+const SILENCE: Duration = Duration::from_secs(2);
 /// The number of writes that a stopped member must miss to need a snapshot from the leader.
 const MISSED_WRITES: usize = 700;
 /// What version 0.1.0 and later versions log for a data directory that is too new.
@@ -198,7 +201,12 @@ fn replace(
     needs_snapshot: bool,
 ) -> Result<()> {
     cluster.stop(slot)?;
-    wait_for_writes(load, if needs_snapshot { MISSED_WRITES } else { 20 })?;
+    if needs_snapshot {
+        std::thread::sleep(SILENCE);
+        wait_for_writes(load, MISSED_WRITES)?;
+    } else {
+        wait_for_writes(load, 20)?;
+    }
     let logged = cluster.log(slot).len();
     cluster.set_program(program);
     cluster.spawn(slot, &[])?;
