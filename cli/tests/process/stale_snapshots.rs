@@ -1,6 +1,7 @@
 //! Saves snapshots while a member is cut off from the others.
 
-use super::harness::{Cluster, free_ports, http, wait_for};
+use super::harness::{self, Cluster, free_ports, http, wait_for};
+use super::shell;
 use crate::guard;
 use serde_json::Value;
 use std::process::Output;
@@ -66,4 +67,38 @@ fn snapshot_of_a_cut_off_member_never_replaces_a_file_without_consent() {
         );
     }
     assert_eq!([keys("new.db"), keys("out.db")], [1, 1]);
+}
+
+#[test]
+fn password_login_without_a_leader_names_the_ways_that_need_none() {
+    let mut cluster = Cluster::start();
+    let enable = "echo secret | quorate user add root; quorate user grant-role root root
+        quorate auth enable";
+    shell::run(&cluster, enable);
+    let root = format!("--endpoints={} --user=root:secret", cluster.endpoint(0));
+    json(&cluster, &format!("put key x {root} --timeout=1m"));
+    cluster.kill(1);
+    cluster.kill(2);
+    wait_for("the member to lose its leader", || {
+        let status = harness::json(cluster.port(0), "GET", "/status", "");
+        status.is_ok_and(|(_, status)| status["leader_id"] == "0")
+    });
+
+    for (line, remedy) in [
+        ("status", "`/status`"),
+        ("snapshot save out.db --allow-stale", "--from DIR"),
+    ] {
+        let output = quorate(&cluster, &format!("{line} {root}"));
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            !output.status.success() && message.contains(remedy),
+            "{message}"
+        );
+    }
+    cluster.terminate(0);
+    cluster.wait_exit(0);
+    let dir = cluster.data(0);
+    let export = format!("snapshot export out.db --from {}", dir.display());
+    json(&cluster, &export);
+    assert_eq!(json(&cluster, "snapshot status out.db")["keys"], 1);
 }

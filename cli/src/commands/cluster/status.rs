@@ -2,7 +2,7 @@
 
 use clap::Args;
 use futures_util::future::join_all;
-use quorate_api::client::Endpoint;
+use quorate_api::client::{Endpoint, Kind};
 use quorate_api::etcdserverpb::{StatusRequest, StatusResponse};
 use quorate_api::upgrade::v1::VersionsResponse;
 use serde_json::{Value, json};
@@ -14,6 +14,9 @@ use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::text::printable;
 use crate::output::{self, Printer, Table, header, hex, size};
+
+const LOGIN_NEEDS_LEADER: &str = "A login with a password needs a leader. Start the members that are \
+                                  down. Without a login, `/status` on the client port shows the state.";
 
 /// Options of `status`.
 #[derive(Args, Debug)]
@@ -80,8 +83,15 @@ pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
     if silent.is_empty() {
         return Ok(());
     }
-    let remedy = login_remedy(silent.iter().map(String::as_str));
-    let remedy = remedy.unwrap_or("Check that the members are running.");
+    let mut errors = answers
+        .iter()
+        .filter_map(|(_, answer)| answer.as_ref().err());
+    let lacks_leader = errors.any(|status| Kind::of(status) == Kind::NoLeader);
+    let remedy = match login_remedy(silent.iter().map(String::as_str)) {
+        Some(remedy) => remedy,
+        None if lacks_leader => LOGIN_NEEDS_LEADER,
+        None => "Check that the members are running.",
+    };
     Err(Failure::refused(format!(
         "{} of {} endpoints did not return a status: {}. {remedy}",
         silent.len(),

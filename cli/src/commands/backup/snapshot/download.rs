@@ -3,7 +3,7 @@
 //! etcd and Quorate both serve a snapshot without a quorum, so the client must check that first.
 
 use clap::Args;
-use quorate_api::client::{self as api, Connection, KeyRange};
+use quorate_api::client::{self as api, Connection, KeyRange, Kind};
 use quorate_api::etcdserverpb::{RangeRequest, ResponseHeader, SnapshotRequest, StatusRequest};
 use quorate_node::snapshot::{FORMAT_METADATA, Format};
 use ring::digest::{Context, SHA256};
@@ -20,6 +20,8 @@ use crate::options::Common;
 use crate::output::{hex, progress};
 
 const NOT_SAVED: &str = "not saved";
+const EXPORT_OFFLINE: &str = "A login with a password also needs a leader. To save a member's data \
+                              without one, stop it and run `quorate snapshot export FILE --from DIR`";
 
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Stale {
@@ -63,6 +65,9 @@ async fn choose(client: &Client, file: &Path, stale: Stale) -> Result<Origin, Fa
             });
         }
         Err(error) if is_denial(&error) => return Err(client.explain(NOT_SAVED)(error)),
+        Err(error) if error.kind() == Kind::NoLeader => {
+            client.explain(NOT_SAVED)(error).and(EXPORT_OFFLINE)
+        }
         Err(error) => client.explain(NOT_SAVED)(error),
     };
     let responding = responding(client).await;
