@@ -364,6 +364,9 @@ pub(crate) fn skipped(target: Target, before: Point, after: Point) -> Error {
     ))
 }
 
+/// A revision that is this large, and this far from those of the archive, may be a Unix time.
+const UNIX_TIME_MIN: u64 = 1_000_000_000;
+
 fn not_covered(spans: &[Span], target: Target) -> Error {
     let key = |point: &Point| match target {
         Target::Time(_) => point.unix_ms,
@@ -389,8 +392,11 @@ fn not_covered(spans: &[Span], target: Target) -> Error {
         }
         (None, None) => format!("{target} is not in the archive"),
     };
+    let mut nearest = before.iter().chain(&after);
     Error::Target(match target {
-        Target::Revision(1_000_000_000..) => {
+        Target::Revision(number @ UNIX_TIME_MIN..)
+            if nearest.all(|point| point.revision.abs_diff(number) >= UNIX_TIME_MIN) =>
+        {
             format!("{why}. A number is a revision, not a Unix time. Write a time in RFC 3339")
         }
         _ => why,

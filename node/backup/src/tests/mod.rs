@@ -222,6 +222,15 @@ fn restore_starts_at_the_latest_snapshot_and_reads_only_needed_logs() {
 }
 
 #[test]
+fn only_a_revision_far_from_the_archive_is_taken_for_a_unix_time() {
+    let start = 3_180_000_000_000;
+    let all = [timeline(name(1, 1), &[start], &[(start, start + 5)])];
+    let has_hint = |number| planned(&all, Target::Revision(number)).contains("Unix time");
+    assert!(has_hint(1_799_024_789) && has_hint(1_799_024_789_000));
+    assert!(!has_hint(start + 6) && !has_hint(7));
+}
+
+#[test]
 fn restore_rejects_gaps_and_ambiguous_targets() {
     let holed = [timeline(name(1, 1), &[1], &[(1, 3), (5, 7)])];
     assert!(planned(&holed, Target::End).contains("breaks off at"));
