@@ -117,16 +117,15 @@ fn moving(stage: &Stage) -> Result<Vec<String>> {
     let pool = Pool::start(stage, 2)?;
     let batches = stage.scaled(250, 1);
     run(stage, "keyspace add t0 --client=t0 --context=c0")?;
-    let tenant = |at: usize| Admin::logged_in(pool.clusters[at].endpoint(0), "t0");
-    let tenants = [tenant(0)?, tenant(1)?];
+    let log_in = |at: usize| Admin::logged_in(pool.clusters[at].endpoint(0), "t0");
+    let mut tenant = log_in(0)?;
     let value = STANDARD.encode([7; 4000]);
     let put = |key: String| json!({"key": STANDARD.encode(key), "value": value});
     for batch in 0..batches {
         let puts = (0..100).map(|number| json!({"request_put": put(format!("{batch}/{number}"))}));
-        tenants[0].call("kv/txn", &json!({"success": Vec::from_iter(puts)}))?;
+        tenant.call("kv/txn", &json!({"success": Vec::from_iter(puts)}))?;
     }
     let began = wait::now();
-    let mut home = 0;
     let mut written = 0;
     let mut last = began;
     let mut pause = Duration::ZERO;
@@ -136,12 +135,16 @@ fn moving(stage: &Stage) -> Result<Vec<String>> {
         let mut attempts = 0;
         while !has_ended {
             has_ended = mover.is_finished();
-            match tenants[home].call("kv/put", &put(format!("new/{written}"))) {
+            match tenant.call("kv/put", &put(format!("new/{written}"))) {
                 Ok(_) => {
-                    (pause, last, written) = (pause.max(last.elapsed()), wait::now(), written + 1)
+                    pause = pause.max(last.elapsed());
+                    last = wait::now();
+                    written += 1;
                 }
                 Err(error) if error.to_string().contains("has moved") => {
-                    (home, has_ended) = (1, false)
+                    // The move has replaced the target's user, which ends its earlier tokens.
+                    tenant = log_in(1)?;
+                    has_ended = false;
                 }
                 Err(error) => ensure!(error.to_string().contains("is moving"), error),
             }
