@@ -23,6 +23,7 @@
 //!   damage to synced data, which must be repaired from another copy.
 //! - [`peers`] detects a peer whose disk was wiped, swapped or rolled back (W7).
 //! - A failed write or sync stops the process, because the state of the disk is then unknown (W6).
+//!   Only an append that lacked space is repeated.
 //!
 //! All I/O goes through [`quorate_base::env::Disk`], so the simulator can inject faults. This crate
 //! must not know about the network or the meaning of commands. `docs/internals/on-disk-format.md`
