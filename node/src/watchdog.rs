@@ -20,7 +20,8 @@ pub fn start(handle: Handle, disk_timeout_ms: u64) -> std::io::Result<Background
     BackgroundThread::start("watchdog", move || {
         let ticks = handle.ticks();
         let is_stuck = ticks == last && ticks != 0;
-        (last, stuck_s) = (ticks, if is_stuck { stuck_s + 1 } else { 0 });
+        last = ticks;
+        stuck_s = if is_stuck { stuck_s + 1 } else { 0 };
         let has_given_up = ticks == Handle::DISK_HAS_HUNG;
         if !is_stuck {
             // If this keeps failing, systemd restarts the member and logs why.

@@ -23,7 +23,8 @@ fn alarm(lone: &TestNode, action: &str, kind: &str) -> Value {
 #[tokio::test]
 async fn nospace_alarm_rejects_writes_except_deletes_until_disarmed() {
     let lone = TestNode::configured(TempDir::new().unwrap(), |config| {
-        (config.quota_alarm, config.hot.quota_backend_bytes) = (true, Some(1));
+        config.quota_alarm = true;
+        config.hot.quota_backend_bytes = Some(1);
     });
     let lone = lone.await;
     let full = "etcdserver: mvcc: database space exceeded";

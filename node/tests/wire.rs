@@ -50,7 +50,8 @@ async fn websocket_watch_delivers_events_and_ends_when_the_socket_closes() {
 #[tokio::test]
 async fn client_that_ignores_pings_is_disconnected() {
     let lone = TestNode::configured(TempDir::new().unwrap(), |config| {
-        (config.ping_interval_ms, config.ping_timeout_ms) = (50, 2000);
+        config.ping_interval_ms = 50;
+        config.ping_timeout_ms = 2000;
     })
     .await;
     let mut mute = TcpStream::connect(lone.node.client_addrs()[0])

@@ -188,7 +188,8 @@ impl Common {
         if self.leader == leader {
             return;
         }
-        (self.leader, self.sends_receipts) = (leader, false);
+        self.leader = leader;
+        self.sends_receipts = false;
         self.drop_forwarded(out);
         out.notices.push(Notice::LeaderChanged {
             leader,

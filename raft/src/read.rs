@@ -129,7 +129,8 @@ impl Leader {
             );
             return;
         }
-        let (round, floor) = (self.round, common.commit());
+        let round = self.round;
+        let floor = common.commit();
         let waiting = self.reads.waiting.drain(..);
         self.reads
             .confirming

@@ -389,7 +389,8 @@ fn random_runs_preserve_all_invariants() {
     for seed in seeds() {
         let result = std::panic::catch_unwind(|| run(seed));
         let found = result.unwrap_or_else(|_| panic!("seed {seed} failed: QUORATE_SEED={seed}"));
-        (committed, repaired) = (committed + found.0, repaired + found.1);
+        committed += found.0;
+        repaired += found.1;
     }
     println!("{committed} entries committed, {repaired} members repaired");
     assert!(committed > 0, "nothing was ever committed");

@@ -215,7 +215,8 @@ impl Scan {
     ) -> Result<Page, Error> {
         let (client, revision) = &mut self.partitions[partition];
         request.limit = limit.try_into().unwrap_or(i64::MAX);
-        (request.revision, request.serializable) = (*revision, self.serializable);
+        request.revision = *revision;
+        request.serializable = self.serializable;
         let bytes_max = if limit > 1 {
             PAGE_BYTES_MAX
         } else {

@@ -43,7 +43,8 @@ impl Client {
     pub async fn watch(&self, mut request: WatchCreateRequest) -> Result<Watch, Error> {
         // Progress notifications let an idle watch resume after a compaction. Fragments are off,
         // because a watch cannot resume in the middle of a revision.
-        (request.progress_notify, request.fragment) = (true, false);
+        request.progress_notify = true;
+        request.fragment = false;
         let request = &request;
         let start = |client| async move {
             let mut watch = Watch {

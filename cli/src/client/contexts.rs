@@ -102,7 +102,8 @@ impl Context {
     pub fn over(&self, common: &Common) -> Result<Common, Failure> {
         let mut common = common.clone();
         common.endpoints = Endpoints::parse(&self.endpoints).map_err(Failure::usage)?;
-        (common.login.login, common.tls) = (self.user.clone(), self.tls.clone());
+        common.login.login = self.user.clone();
+        common.tls = self.tls.clone();
         Ok(common)
     }
 }

@@ -23,7 +23,8 @@ fn cancelled_calls_do_not_fail_a_put_on_the_same_connection() {
     let mut client = Http2::connect(member.client_port(), OPEN_WINDOW);
     let mut read = pb::RangeRequest::default();
     let mut write = pb::PutRequest::default();
-    (read.key, write.key) = ("before".into(), "after".into());
+    read.key = "before".into();
+    write.key = "after".into();
     for revision in 3..33 {
         let put = client.call("/etcdserverpb.KV/Put", &write);
         for _ in 0..100 {

@@ -127,8 +127,11 @@ async fn scan_and_watch_fail_when_the_cluster_is_wiped_and_refilled() {
     run(&cluster, FILL);
     let client = client(&cluster);
     let all = KeyRange::prefix(b"k/");
-    let mut request = WatchCreateRequest::default();
-    (request.key, request.range_end) = (all.key.clone(), all.range_end.clone());
+    let request = WatchCreateRequest {
+        key: all.key.clone(),
+        range_end: all.range_end.clone(),
+        ..WatchCreateRequest::default()
+    };
     let mut watch = client.watch(request).await.unwrap();
     let mut scans = Vec::new();
     for keys_only in [false, true] {

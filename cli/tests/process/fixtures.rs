@@ -225,10 +225,8 @@ fn etcd_snapshot_with_version_1_of_quorate_metadata_restores_fully() {
 
 fn restores_in_full(fixture: &Fixture, file: &str) {
     let port = free_ports();
-    let (client, peer) = (
-        format!("http://127.0.0.1:{port}"),
-        format!("http://127.0.0.1:{}", port + 1),
-    );
+    let client = format!("http://127.0.0.1:{port}");
+    let peer = format!("http://127.0.0.1:{}", port + 1);
     let identity = format!(
         "--name=new --data-dir={} --initial-advertise-peer-urls={peer} \
          --initial-cluster=new={peer}",

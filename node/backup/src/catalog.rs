@@ -96,7 +96,8 @@ impl Catalog {
                     Timeline::list_tail(archive, name, claimed.get(&name).copied(), is_newest)?
                 }
             };
-            (timeline.origin, timeline.claims) = (stated.origin, stated.claims);
+            timeline.origin = stated.origin;
+            timeline.claims = stated.claims;
             catalog.add(timeline);
         }
         Ok(catalog)

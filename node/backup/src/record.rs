@@ -44,13 +44,15 @@ impl Record {
         for (name, value) in text.split(' ').filter_map(|field| field.split_once('=')) {
             match name {
                 "timeline" => {
-                    (record.timeline, record.restored) = (TimelineName::parse(value), None);
+                    record.timeline = TimelineName::parse(value);
+                    record.restored = None;
                 }
                 "origin" => record.origin = Origin::parse(value),
                 "behind" => record.behind_ms = value.parse().ok(),
                 "restored" => {
                     record.restored = record.restored.or(value.parse().ok());
-                    (record.origin, record.behind_ms) = (None, None);
+                    record.origin = None;
+                    record.behind_ms = None;
                     record.settings = None;
                     record.retired_keys.clear();
                 }

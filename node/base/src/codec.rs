@@ -207,7 +207,8 @@ impl<'a> Reader<'a> {
         else {
             return Err(DecodeError::TooMany { at });
         };
-        (self.items, self.depth) = (items, depth);
+        self.items = items;
+        self.depth = depth;
         let list = (0..count).map(|_| T::read(self)).collect();
         self.depth += 1;
         list

@@ -259,7 +259,8 @@ impl<'a> Scan<'a> {
         let mut all_bytes = 0;
         let rest = self.run(survey, |piece| {
             let (keys, bytes) = piece.totals(revision);
-            (all_keys, all_bytes) = (all_keys + keys, all_bytes + bytes);
+            all_keys += keys;
+            all_bytes += bytes;
             Continue(())
         });
         Child {

@@ -30,7 +30,8 @@ proptest! {
         second in prop::collection::vec(intervals(), 0..6),
         key in prop::collection::vec(0..3u8, 0..4),
     ) {
-        let (mut set, mut other) = (IntervalSet::default(), IntervalSet::default());
+        let mut set = IntervalSet::default();
+        let mut other = IntervalSet::default();
         first.iter().for_each(|interval| set.add(interval));
         second.iter().for_each(|interval| other.add(interval));
         set.add_all(other);

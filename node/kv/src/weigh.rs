@@ -118,7 +118,9 @@ pub(super) fn weigh_range(
             weight.keys += 1;
             if passes(request, version, origins) {
                 let one = pair_bytes(request, key, version);
-                (found, all, largest) = (found + 1, all + one, largest.max(one));
+                found += 1;
+                all += one;
+                largest = largest.max(one);
                 key_bytes += KEY_BYTES + key.len() as u64;
             }
             match plan.limit {

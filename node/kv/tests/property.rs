@@ -100,8 +100,10 @@ fn ranges() -> impl Strategy<Value = RangeRequest> {
             request.revision = Revision(revision);
             request.keys_only = keys_only;
             request.count_only = count_only;
-            (request.min_mod_revision, request.max_mod_revision) = (bounds.0, bounds.1);
-            (request.min_create_revision, request.max_create_revision) = (bounds.2, bounds.3);
+            request.min_mod_revision = bounds.0;
+            request.max_mod_revision = bounds.1;
+            request.min_create_revision = bounds.2;
+            request.max_create_revision = bounds.3;
             request
         },
     )
@@ -280,7 +282,8 @@ impl Subject {
         assert_eq!((visited, unnamed), (Ok(()), 0));
         import.flush().expect("it is written");
         drop(import);
-        (self.store, self.directory) = (Some(open(&directory)), directory);
+        self.store = Some(open(&directory));
+        self.directory = directory;
         assert_eq!(self.store().reader().hash_kv(Revision(0)), hash);
     }
 
@@ -380,7 +383,8 @@ fn compare_history(subject: &mut Subject, model: &Model) {
         compare_events(&reader, revision);
         for limit in [0, 3] {
             let mut request = everything.clone();
-            (request.revision, request.limit) = (Revision(revision), limit);
+            request.revision = Revision(revision);
+            request.limit = limit;
             assert_eq!(
                 reader.range(&request),
                 model.range(&request),
@@ -394,7 +398,8 @@ fn compare_history(subject: &mut Subject, model: &Model) {
 fn compare_pages(subject: &mut Subject, model: &Model, revision: i64, limit: i64) {
     let reader = subject.store().reader();
     let mut request = RangeRequest::new(Interval::From(Bytes::from_static(&[0])));
-    (request.revision, request.limit) = (Revision(revision), limit);
+    request.revision = Revision(revision);
+    request.limit = limit;
     loop {
         let page = reader.range(&request).expect("no trouble in a test");
         assert_eq!(page, model.range(&request).expect("no trouble in a test"));
@@ -406,7 +411,8 @@ fn compare_pages(subject: &mut Subject, model: &Model, revision: i64, limit: i64
 }
 
 fn run(steps: &[Step]) {
-    let (mut subject, mut model) = (Subject::new(), Model::default());
+    let mut subject = Subject::new();
+    let mut model = Model::default();
     // Start with many keys, so that even the first scans have work to do.
     let put = |n| {
         let key = Bytes::from(format!("many/{n:03}"));
@@ -461,12 +467,8 @@ fn run(steps: &[Step]) {
             Step::Export => subject.export(),
         }
     }
-    compare_pages(
-        &mut subject,
-        &model,
-        model.compacted.max(model.revision - 9).max(1),
-        70,
-    );
+    let recent = model.compacted.max(model.revision - 9).max(1);
+    compare_pages(&mut subject, &model, recent, 70);
     subject.flush();
     let mut compactor = subject.store().compactor();
     while compactor

@@ -69,7 +69,8 @@ impl Watcher {
             match response.news {
                 WatchPayload::Created | WatchPayload::Progress => {}
                 WatchPayload::Compacted(_) | WatchPayload::Canceled => {
-                    (self.next, self.stream) = (None, None)
+                    self.next = None;
+                    self.stream = None;
                 }
                 WatchPayload::Rejected(why) => {
                     self.stream = None;

@@ -65,7 +65,8 @@ impl Client {
             Some(credentials) => Identity::User(Arc::clone(&credentials.user)),
             None => Identity::Anonymous,
         };
-        (client.has_bad_token, client.credentials) = (credentials.is_none(), credentials);
+        client.has_bad_token = credentials.is_none();
+        client.credentials = credentials;
         client.token = Some(token.into());
         client
     }

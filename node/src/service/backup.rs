@@ -44,7 +44,8 @@ impl Call<'_> {
         }
         if !report.is_recent(CHECK_AGE_MS_MAX) && report.health != Health::Unknown {
             let why = "the leader is still checking the archive, or cannot reach it. Try again";
-            (report.health, report.problem) = (Health::Unknown, Some(why.to_owned()));
+            report.health = Health::Unknown;
+            report.problem = Some(why.to_owned());
         }
         Ok(Some((archiver.url().to_owned(), report)))
     }

@@ -172,8 +172,9 @@ impl Call<'_> {
         let mut standing = self.client.service.standing();
         if let Some((keyspace, stored)) = entered.scope.keyspace().zip(standing.stored.as_mut()) {
             let usage = self.client.service.reader()?.usage(keyspace);
-            (stored.keys, stored.size_bytes, stored.in_use_bytes) =
-                (usage.keys, usage.bytes, usage.bytes);
+            stored.keys = usage.keys;
+            stored.size_bytes = usage.bytes;
+            stored.in_use_bytes = usage.bytes;
             stored.compact_revision = stored.compact_revision.max(keyspace.compacted);
             let quota_bytes = Some(keyspace.settings.limits.quota_bytes).filter(|it| *it > 0);
             standing.quota_bytes = quota_bytes.or(standing.quota_bytes);

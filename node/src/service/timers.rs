@@ -147,7 +147,8 @@ impl<'a> Stopwatch<'a> {
     pub(super) fn enter(&mut self, phase: Phase) {
         let now_ns = self.client.service.clock.monotonic_ns();
         self.phases_ns[self.phase as usize] += now_ns.saturating_sub(self.since_ns);
-        (self.phase, self.since_ns) = (phase, now_ns);
+        self.phase = phase;
+        self.since_ns = now_ns;
     }
 
     /// Excludes the time spent waiting for a keyspace's limits, which is not server latency.

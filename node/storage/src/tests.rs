@@ -312,7 +312,8 @@ fn retry_append_without_space(limit: fn(&SimDisk, u64)) {
                 .append(&[persist(number, next..=next + 99)])
                 .unwrap();
             held.wal.sync().unwrap();
-            (next, number) = (next + 100, number + 1);
+            next += 100;
+            number += 1;
         }
         limit(&disk, 0);
         let big = persist(number, next..=next + 199);

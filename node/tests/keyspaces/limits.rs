@@ -109,10 +109,8 @@ async fn rate_limit_rejects_a_flood_but_spares_keep_alives_and_other_tenants() {
 async fn rate_limit_counts_the_bytes_a_request_reads_copies_or_stores() {
     let pool = Pool::new().await;
     assert_eq!(pool.put(&pool.shop, "a", vec![0; 1 << 20]), "");
-    let (key, keep) = (
-        json!({"key": "YQ=="}),
-        json!({"key": "YQ==", "ignore_value": true}),
-    );
+    let key = json!({"key": "YQ=="});
+    let keep = json!({"key": "YQ==", "ignore_value": true});
     let compare = json!({"compare": [{"key": "YQ==", "target": "VALUE", "value": ""}]});
     let delete = json!({"key": encoded(vec![b'd'; 1 << 20])});
     for (limit, path, request) in [
@@ -194,7 +192,8 @@ async fn one_large_put_does_not_exhaust_a_keyspaces_write_rate_limit() {
 async fn nearly_full_cluster_rejects_writes_of_the_largest_keyspace_first() {
     let data = tempfile::tempdir().unwrap();
     let small = |config: &mut quorate_node::NodeConfig| {
-        (config.quota_alarm, config.hot.quota_backend_bytes) = (true, Some(4 << 20))
+        config.quota_alarm = true;
+        config.hot.quota_backend_bytes = Some(4 << 20);
     };
     let pool = Pool::of(TestNode::configured(data, small).await).await;
     pool.save("shop", json!({"quota_bytes": 1 << 20}));

@@ -82,7 +82,8 @@ pub(super) fn followed(keyspace: &KvKeyspace, observed: &Observed) -> Option<Cre
         .filter(|it| !status.trusted.contains(it));
     let added = Vec::from_iter(added.cloned());
     if !added.is_empty() {
-        (status.added, status.added_time) = (added, now);
+        status.added = added;
+        status.added_time = now;
     }
     status.trusted = stored.trusted;
     Some(status)

@@ -100,7 +100,8 @@ pub fn placed(keyspace: &KvKeyspace, observed: &Observed) -> Vec<PartitionStatus
 }
 
 fn start_move(place: &mut PartitionStatus, target: &str, id: u64) {
-    (place.moving_to, place.move_id) = (Some(target.to_owned()), Some(format!("{id:x}")));
+    place.moving_to = Some(target.to_owned());
+    place.move_id = Some(format!("{id:x}"));
 }
 
 fn id_between(observed: &Observed, from: &str, source: &pb::Keyspace, to: &str) -> Option<u64> {
@@ -135,7 +136,9 @@ fn located(keyspace: &KvKeyspace, spec: &PartitionSpec, observed: &Observed) -> 
     if let Some(stored) =
         stored.filter(|keyspace| matches!(keyspace.stage(), Stage::Active | Stage::Frozen))
     {
-        (place.created, place.keys, place.used_bytes) = (true, stored.keys, stored.used_bytes);
+        place.created = true;
+        place.keys = stored.keys;
+        place.used_bytes = stored.used_bytes;
     }
     place.endpoint = observed.endpoints(keyspace, spec, &place.cluster).join(",");
     place
@@ -216,7 +219,8 @@ fn follow_move(
             return;
         }
     }
-    (place.moving_to, place.move_id) = (None, None);
+    place.moving_to = None;
+    place.move_id = None;
 }
 
 /// Reconstructs the status of the partitions from all clusters, for a platform that stores none.

@@ -339,7 +339,8 @@ fn yaml_or_json(text: &str) -> Result<Vec<Tree>, serde_saphyr::Error> {
     let mut count = 0;
     while text.trim_start().starts_with('{') && matches!(objects.next(), Some(Ok(_))) {
         list.extend([&text[start..objects.byte_offset()], ","]);
-        (start, count) = (objects.byte_offset(), count + 1);
+        start = objects.byte_offset();
+        count += 1;
     }
     match count > 1 && text[start..].trim().is_empty() {
         true => serde_saphyr::from_str_with_options(&(list + "]"), options),

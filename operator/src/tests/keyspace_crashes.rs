@@ -125,7 +125,8 @@ impl Link<'_> {
             let mut row = store.row.take().unwrap_or_default();
             assert_eq!(row.generation, generation, "no other writer exists");
             store.generation += 1;
-            (row.name, row.generation) = ("shop".to_owned(), store.generation);
+            row.name = "shop".to_owned();
+            row.generation = store.generation;
             store.row = change(row);
         })
         .await;
@@ -169,8 +170,9 @@ impl Side for Link<'_> {
         self.change(request.generation, |mut row| {
             let stage = match request.step? {
                 MoveStep::Prepare(prepare) => {
-                    (row.keys, row.progress, row.arrived_by) =
-                        (0, prepare.progress, request.move_id);
+                    row.keys = 0;
+                    row.progress = prepare.progress;
+                    row.arrived_by = request.move_id;
                     Stage::Filling
                 }
                 MoveStep::Import(import) => {

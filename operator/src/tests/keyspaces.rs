@@ -438,7 +438,8 @@ fn move_waits_until_client_credentials_work_in_the_target() {
 #[test]
 fn keyspace_status_ranks_an_unreachable_cluster_above_a_hibernated_one() {
     let hibernate = |cluster: &mut Cluster| {
-        (cluster.rest, cluster.listed) = (Some(Reason::Hibernated), Seen::Unknown(String::new()))
+        cluster.rest = Some(Reason::Hibernated);
+        cluster.listed = Seen::Unknown(String::new());
     };
     let mut observed = with_first(hibernate);
     change(&mut observed, "pool-b", |cluster| {

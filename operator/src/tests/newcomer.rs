@@ -34,7 +34,8 @@ fn observe(world: &World, troubles: &Troubles) -> Observed {
     };
     for (slot, (state, words)) in troubles {
         let life = slots.lives.get_mut(slot).expect("a life");
-        (life.state, life.ready) = (state.clone(), false);
+        life.state = state.clone();
+        life.ready = false;
         life.trouble = Some((*words).to_owned());
         let silent = Seen::Unknown("timed out".to_owned());
         observed.nodes.insert(*slot, silent);
@@ -269,7 +270,8 @@ fn status_reports_exhausted_space_and_stalled_disks() {
     let after = status(&world, &Troubles::new(), Some(before.clone()));
     shown.push_str(&show(&before, &after));
     shown.push_str("--- one volume is stalled\n");
-    (world.short, world.stalled_disk) = ([].into(), Some(Slot(2)));
+    world.short = [].into();
+    world.stalled_disk = Some(Slot(2));
     let after = status(&world, &Troubles::new(), Some(before.clone()));
     shown.push_str(&show(&before, &after));
     world.stalled_disk = None;

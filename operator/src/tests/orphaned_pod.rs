@@ -36,7 +36,9 @@ fn next_step(pending: Pending) -> Option<Step> {
         panic!("the world knows its slots");
     };
     let pod = slots.lives.get_mut(&SLOT).unwrap();
-    (pod.state, pod.ready, pod.volume) = (LifeState::Pending(pending), false, None);
+    pod.state = LifeState::Pending(pending);
+    pod.ready = false;
+    pod.volume = None;
     let silent = Seen::Unknown("timed out".to_owned());
     observed.nodes.insert(SLOT, silent);
     plan(&world.desired, &observed, &[]).step

@@ -99,8 +99,8 @@ impl Backups {
                 .as_mut()
                 .expect("the administrator has configured it");
             let archive = backups.archive(&backups.bucket);
-            (program.config.backup, program.store) =
-                (Some(settings.clone()), Some(Store { archive, tuning }));
+            program.config.backup = Some(settings.clone());
+            program.store = Some(Store { archive, tuning });
         }
         if options.seed % 2 == 1 {
             world.spawn(hurry);

@@ -79,7 +79,9 @@ impl SimBucket {
 
     pub fn heal(&self) {
         let mut state = self.state.lock();
-        (state.failures, state.is_down, state.latency_ms) = (0, false, 1);
+        state.failures = 0;
+        state.is_down = false;
+        state.latency_ms = 1;
     }
 
     pub fn folders(&self) -> Vec<String> {

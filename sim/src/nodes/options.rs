@@ -291,7 +291,9 @@ impl Options {
         self.has_moves = self.edition >= Edition::MOVES && self.seed % 16 == 3 && !self.operator;
         if self.has_moves {
             self.operator_faults = some(tape, 700, 400);
-            (self.upgrades_ms, self.rollback_window_ms, self.crash_states) = (0, 0, false);
+            self.upgrades_ms = 0;
+            self.rollback_window_ms = 0;
+            self.crash_states = false;
         }
         if self.edition >= Edition::PLAIN_CALLS && !self.operator {
             self.has_plain_calls = self.changes_ms + self.data_loss > 0 && tape.chance(700);

@@ -291,7 +291,8 @@ impl State {
     fn pass_to(&mut self, moment_ns: u64) {
         self.turns += 1;
         if moment_ns > self.now_ns {
-            (self.now_ns, self.turns) = (moment_ns, 0);
+            self.now_ns = moment_ns;
+            self.turns = 0;
         }
         assert!(
             self.turns < TURNS_PER_MOMENT_MAX,

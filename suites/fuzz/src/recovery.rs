@@ -62,10 +62,8 @@ pub fn wal(bytes: &[u8]) {
         let choice = input.byte();
         // A new leader may replace the last entry.
         let is_replaced = choice & 1 == 1 && index.0 > 0;
-        (term.0, index.0) = (
-            term.0 + u64::from(is_replaced),
-            index.0 + u64::from(!is_replaced),
-        );
+        term.0 += u64::from(is_replaced);
+        index.0 += u64::from(!is_replaced);
         let entry = Entry {
             id: EntryId { term, index },
             payload: Payload::Command(vec![number; 8 * usize::from(choice)].into()),

@@ -198,7 +198,8 @@ impl Load {
                         "the watch expected revision {next} and got {revision}"
                     );
                     lock(&self.watched).insert(revision, key);
-                    (next, progressed) = (next + 1, wait::now());
+                    next += 1;
+                    progressed = wait::now();
                 }
             }
             if next > self.last_revision.load(Ordering::Relaxed) {

@@ -94,7 +94,8 @@ impl Scan {
         match &mut self.store {
             Store::Cluster(_, scan) => scan.rewind(),
             Store::Archive { page, next, .. } => {
-                (*page, *next) = (VecDeque::new(), Some(self.range.key.clone()));
+                *page = VecDeque::new();
+                *next = Some(self.range.key.clone());
             }
         }
     }

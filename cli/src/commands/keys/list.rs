@@ -67,7 +67,8 @@ pub async fn run(args: ListArgs, common: &Common) -> Result<(), Failure> {
         when => when,
     };
     let mut scan = when.scan(&client, &range).await?;
-    (scan.keys_only, scan.serializable) = (keys_only, args.serializable);
+    scan.keys_only = keys_only;
+    scan.serializable = args.serializable;
     let mut all = RangeResponse::default();
     let explain = client.explain(&what);
     let limit = Some(args.limit).filter(|limit| *limit != 0);
@@ -82,7 +83,8 @@ pub async fn run(args: ListArgs, common: &Common) -> Result<(), Failure> {
         Format::Simple => Ok(()),
         Format::Json => {
             all.count = scan.count().await.map_err(&explain)?;
-            (all.more, all.header) = (all.count > all.kvs.len() as i64, scan.header());
+            all.more = all.count > all.kvs.len() as i64;
+            all.header = scan.header();
             if scan.partitions().len() > 1 {
                 all.header.get_or_insert_default().revision = 0;
             }

@@ -82,8 +82,10 @@ pub async fn children(client: &Client, mut request: ChildrenRequest) -> Result<P
         let call = rpc!(inspect.children(request.clone()));
         let page = client.read(&what, call).await?;
         request.limit = request.limit.saturating_sub(page.children.len() as u32);
-        (request.from, request.revision) = (page.next.clone(), page.revision);
-        (all.next, all.revision) = (page.next, page.revision);
+        request.from = page.next.clone();
+        request.revision = page.revision;
+        all.next = page.next;
+        all.revision = page.revision;
         all.children.extend(page.children);
         if all.next.is_empty() || request.limit == 0 {
             return Ok(all);
@@ -124,7 +126,8 @@ fn merge(first: Page, second: Page) -> Page {
     children.dedup_by(|child, sum| {
         let is_same = child.key == sum.key && child.is_folder == sum.is_folder;
         if is_same {
-            (sum.keys, sum.bytes) = (sum.keys + child.keys, sum.bytes + child.bytes);
+            sum.keys += child.keys;
+            sum.bytes += child.bytes;
             sum.is_partial |= child.is_partial;
         }
         is_same
@@ -229,7 +232,8 @@ async fn total(client: &Client, request: &ChildrenRequest) -> Result<Page, Failu
         };
         let byte = child.key.get(before.len()).copied().unwrap_or(from);
         if byte == from {
-            (sum.keys, sum.bytes) = (sum.keys + child.keys, sum.bytes + child.bytes);
+            sum.keys += child.keys;
+            sum.bytes += child.bytes;
             sum.is_partial |= child.is_partial;
         }
         match byte.checked_add(u8::from(byte == from)) {

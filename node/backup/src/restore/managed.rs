@@ -199,7 +199,9 @@ impl Restorer {
     pub fn abort(&self) {
         let mut state = self.state.lock();
         state.generation += 1;
-        (state.request, state.progress, state.is_taken) = (None, None, false);
+        state.request = None;
+        state.progress = None;
+        state.is_taken = false;
         self.changed.notify_all();
     }
 
@@ -281,7 +283,8 @@ impl Job<'_> {
                     tracing::info!(?stage, detail = message, "the restore has a new state");
                 }
                 progress.stage = stage;
-                (progress.restored, progress.message) = (restored.clone(), message.clone());
+                progress.restored = restored.clone();
+                progress.message = message.clone();
             });
             let pause = match stage {
                 _ if updated.is_err() => return,

@@ -43,7 +43,8 @@ impl Source {
     }
 
     pub fn choose(&mut self, choice: Option<String>, newest: Option<TimelineName>) {
-        (self.known, self.choice) = (newest.filter(|_| choice.is_some()), choice);
+        self.known = newest.filter(|_| choice.is_some());
+        self.choice = choice;
     }
 
     /// Returns whether the directory has the file, whether or not it is readable.

@@ -249,7 +249,8 @@ fn forked_backup_history_is_rejected_until_a_branch_is_chosen() {
     let mut main = log(1, 9);
     let mut shared = log(1, 4);
     let foreign = log(1, 5);
-    (main.to.position.digest, shared.to.position.digest) = (main.from.digest, main.from.digest);
+    main.to.position.digest = main.from.digest;
+    shared.to.position.digest = main.from.digest;
     let mut timeline = timeline(name(1, 1), &[1], &[]);
     archive
         .put_empty(&main.name(&timeline.name.to_string()), &rng)

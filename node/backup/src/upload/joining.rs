@@ -104,7 +104,8 @@ impl Uploader {
         match found.and_then(|it| Frontier::of(it, None)) {
             Some(it) if relation(survey.log, it.end.position)? == Relation::Contains => {
                 self.shared.change_record(&record, |record| {
-                    (record.timeline, record.origin) = (Some(it.timeline), None);
+                    record.timeline = Some(it.timeline);
+                    record.origin = None;
                     record.restored = None;
                 })
             }
@@ -171,7 +172,9 @@ impl Uploader {
         };
         let origin = Some(Origin { unix_ms, ..origin });
         self.shared.change_record(seen, |record| {
-            (record.timeline, record.origin, record.restored) = (Some(name), origin, None);
+            record.timeline = Some(name);
+            record.origin = origin;
+            record.restored = None;
         })?;
         self.report_gap(name, gap);
         match self.pass_barrier(survey.log)? {
@@ -199,7 +202,8 @@ impl Uploader {
         let name = first.name(&timeline.to_string());
         survey.archive.put_empty(&name, &self.shared.rng)?;
         tracing::info!(%timeline, revision = to.revision, "started a backup timeline");
-        (self.place, self.base_ms) = (None, 0);
+        self.place = None;
+        self.base_ms = 0;
         self.publish(Frontier::new(timeline, to));
         Ok(false)
     }

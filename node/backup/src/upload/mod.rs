@@ -495,7 +495,9 @@ impl Shared {
             self.wake.wait_for(&mut signals, pause);
         }
         let taken = *signals;
-        (signals.is_hurried, signals.is_awaited, signals.base_index) = (false, false, 0);
+        signals.is_hurried = false;
+        signals.is_awaited = false;
+        signals.base_index = 0;
         taken
     }
 

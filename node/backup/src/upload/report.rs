@@ -116,7 +116,8 @@ impl Report {
                     if *is_encrypted { "with" } else { "without" }
                 )
             });
-            (self.health, self.is_failing) = (Health::Misconfigured, true);
+            self.health = Health::Misconfigured;
+            self.is_failing = true;
             self.problem = Some(format!(
                 "the leader backs up to {theirs}, but this member would back up to {ours}. Give \
                  every member the same backup settings"
@@ -131,9 +132,11 @@ impl Report {
 
     /// Updates the report with the end point and base snapshots from this member's own listing.
     pub(super) fn with_listing(mut self, listed: &Frontier) -> Self {
-        (self.end, self.bases) = (Some((listed.timeline, listed.end)), listed.bases);
+        self.end = Some((listed.timeline, listed.end));
+        self.bases = listed.bases;
         if self.health == Health::NoBase {
-            (self.health, self.problem) = (Health::Ok, None);
+            self.health = Health::Ok;
+            self.problem = None;
         }
         self
     }

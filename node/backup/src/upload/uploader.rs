@@ -260,7 +260,10 @@ impl Uploader {
         if !leads {
             self.hand_over();
         }
-        (self.leads, self.frontier, self.round_ms, self.base_ms) = (leads, None, now_ms, now_ms);
+        self.leads = leads;
+        self.frontier = None;
+        self.round_ms = now_ms;
+        self.base_ms = now_ms;
     }
 
     /// Lists the timeline in the replicated backup record. Without one, lists the cluster's newest.
@@ -372,7 +375,8 @@ impl Uploader {
             if let Some(why) = found.as_ref().filter(|_| state.conflict.is_none()) {
                 tracing::error!(why, "another cluster has written to the backup archive");
             }
-            (state.conflict, state.checked_ms) = (found, Some(now_ms));
+            state.conflict = found;
+            state.checked_ms = Some(now_ms);
         }
         Ok(self.frontier.is_some())
     }
@@ -468,7 +472,8 @@ impl Uploader {
     /// Uploads what this member has applied, when it stops or is no longer the leader. There may be
     /// no other leader for a long time.
     fn hand_over(&mut self) {
-        (self.is_hurried, self.is_handing_over) = (true, true);
+        self.is_hurried = true;
+        self.is_handing_over = true;
         if let Err(error) = self.extend() {
             tracing::warn!(%error, "failed to back up the last changes; the next leader will");
         }

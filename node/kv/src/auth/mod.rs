@@ -217,7 +217,8 @@ impl Auth {
                 self.set_user(user, None)
             }
             AuthOp::SetPassword { user, hash } => self.edit_user(user, |user| {
-                (user.hash, user.since) = (user.hash.as_ref().and(Some(hash.clone())), since);
+                user.hash = user.hash.as_ref().and(Some(hash.clone()));
+                user.since = since;
             })?,
             AuthOp::GrantRole { user, role } => {
                 if self.user(user)?.roles.contains(role) {

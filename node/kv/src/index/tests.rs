@@ -284,7 +284,8 @@ proptest! {
         steps in proptest::collection::vec((keys(), changes()), 1..3000),
         probes in proptest::collection::vec((keys(), keys()), 8),
     ) {
-        let (mut index, mut model) = (Index::default(), Model::new());
+        let mut index = Index::default();
+        let mut model = Model::new();
         let mut main = 1;
         for (key, step) in &steps {
             main += 1;

@@ -325,7 +325,8 @@ impl Subtree {
         match &mut self.node {
             _ if from.is_none() && end.is_none() => {
                 self.deletion = Some(Box::new(*deletion));
-                (self.counts.live, self.counts.bytes) = (0, 0);
+                self.counts.live = 0;
+                self.counts.bytes = 0;
                 self.counts.stale = self.counts.all;
             }
             Node::Leaf(keys) => {

@@ -134,8 +134,8 @@ impl Reader {
                 };
                 if let Some(version) = version {
                     (entry.value, entry.lease) = range::read(&log_pin, &version)?;
-                    (entry.created, entry.version) =
-                        (Revision(version.create), version.label.version());
+                    entry.created = Revision(version.create);
+                    entry.version = version.label.version();
                 }
                 let modified =
                     version.map_or(0, |version| keyspace.lineage.origins.shown(version.main));

@@ -111,7 +111,8 @@ fn live_keys(state: &State, from: &[u8], end: Option<&[u8]>) -> Usage {
     };
     let _ = state.index.survey(survey, |piece| {
         let (keys, bytes) = piece.totals(survey.revision);
-        (usage.keys, usage.bytes) = (usage.keys + keys, usage.bytes + bytes);
+        usage.keys += keys;
+        usage.bytes += bytes;
         ControlFlow::Continue(())
     });
     usage

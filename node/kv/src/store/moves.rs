@@ -99,8 +99,8 @@ impl Store {
             MoveStep::Freeze => keyspace.stage = Stage::Frozen { move_id },
             MoveStep::Seal { endpoints, .. } => {
                 let endpoints = endpoints.clone();
-                (keyspace.stage, keyspace.generation) =
-                    (Stage::Moved { move_id, endpoints }, expected);
+                keyspace.stage = Stage::Moved { move_id, endpoints };
+                keyspace.generation = expected;
             }
             MoveStep::Thaw => self.resume(&mut keyspace),
             MoveStep::Activate => self.activate(&mut keyspace, Revision(0), command)?,

@@ -53,7 +53,8 @@ impl Batching {
             if commit < batch.last {
                 return !self.was_quick || took_us > QUICK_US || waiting >= MANY;
             }
-            (self.under_way, self.was_quick) = (None, took_us <= QUICK_US);
+            self.under_way = None;
+            self.was_quick = took_us <= QUICK_US;
             self.committed_us = now_us;
             let expected = (batch.len + waiting).min(MANY);
             let until_us = now_us + took_us.min(GATHERING_US_MAX);

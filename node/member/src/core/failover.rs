@@ -90,7 +90,8 @@ impl Failover {
     fn is_due(&mut self, term: Term, now_us: u64) -> bool {
         if term > self.term {
             self.postpone(now_us);
-            (self.term, self.voting_until_us) = (term, now_us + self.patience_us);
+            self.term = term;
+            self.voting_until_us = now_us + self.patience_us;
             if self.due_us.is_some() {
                 self.patience_us *= 2;
             }

@@ -106,7 +106,8 @@ impl Leases {
 
     /// Discards the timers after this member's state has been replaced.
     pub fn reset(&mut self) {
-        (self.timers, self.led) = (None, None);
+        self.timers = None;
+        self.led = None;
     }
 }
 
@@ -291,7 +292,8 @@ impl Core {
             .raft
             .propose(&mut vec![command.encode()], &mut self.out)
         {
-            (self.leases.proposed, self.leases.has_backlog) = (entry, work >= CHECKPOINT_WORK_MAX);
+            self.leases.proposed = entry;
+            self.leases.has_backlog = work >= CHECKPOINT_WORK_MAX;
             // The mirror of a live switch rejects the entry.
             let expired = due.iter().filter(|(_, ms)| *ms == 0 && reader.is_open());
             self.counts.leases_expired += expired.count() as u64;

@@ -22,7 +22,8 @@ impl Time {
         let is_corrected =
             reading.is_settled && reading.unix_ms + CLOCK_TOLERANCE_MS < last_change_ms;
         let floor_ms = if is_corrected { 0 } else { last_change_ms };
-        (self.reading, self.stamp_ms) = (reading, reading.unix_ms.max(floor_ms));
+        self.reading = reading;
+        self.stamp_ms = reading.unix_ms.max(floor_ms);
     }
 
     pub const fn us(&self) -> u64 {

@@ -36,7 +36,8 @@ impl OwnTime {
     pub const fn look(&mut self, clock_ns: u64) -> (u64, u64) {
         let now_ns = self.at(clock_ns);
         let stood_ns = clock_ns.saturating_sub(self.looked_ns) - (now_ns - self.now_ns);
-        (self.looked_ns, self.now_ns) = (clock_ns, now_ns);
+        self.looked_ns = clock_ns;
+        self.now_ns = now_ns;
         (now_ns, stood_ns)
     }
 }

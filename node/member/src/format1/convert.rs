@@ -75,7 +75,8 @@ fn convert_member(
         && snapshot.last.index > log.base.last.index
         && !log.holds(snapshot.last)
     {
-        (log.base, log.entries) = (snapshot.clone(), Vec::new());
+        log.base = snapshot.clone();
+        log.entries = Vec::new();
     }
     let directory = Directory {
         disk: Arc::clone(disk),

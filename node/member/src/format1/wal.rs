@@ -145,7 +145,9 @@ fn replay(segments: Vec<Segment>) -> Option<Log> {
                 _,
             ) => {
                 is_repairing = was_repairing;
-                (log.base, log.entries, is_damaged) = (base, Vec::new(), false);
+                log.base = base;
+                log.entries = Vec::new();
+                is_damaged = false;
             }
             (
                 Some(Header {
@@ -158,7 +160,8 @@ fn replay(segments: Vec<Segment>) -> Option<Log> {
                 if base.last.index == LogIndex(0) || previous.is_none() {
                     log.base = base.clone();
                 }
-                (is_damaged, is_repairing) = (!log.holds(base.last), true);
+                is_damaged = !log.holds(base.last);
+                is_repairing = true;
                 log.cut(base.last.index.next());
             }
             (Some(header), None) => log.base = header.base,

@@ -76,7 +76,8 @@ impl Lifecycle {
                     .mark_removed()
                     .map_err(|error| AdminError::Invalid(error.to_string()))?;
             }
-            (cluster, epoch) = (found.cluster, theirs);
+            cluster = found.cluster;
+            epoch = theirs;
             break;
         }
         if let Some(old) = self.dir.identity() {

@@ -113,7 +113,8 @@ fn check_frames(input: &mut [u8], skipped: &mut usize) -> usize {
     let mut at = 0;
     loop {
         let step = (*skipped).min(input.len() - at);
-        (at, *skipped) = (at + step, *skipped - step);
+        at += step;
+        *skipped -= step;
         let Some((head, rest)) = input[at..].split_first_chunk_mut::<HEAD_BYTES>() else {
             return at;
         };

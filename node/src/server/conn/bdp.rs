@@ -111,7 +111,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for LazyPongs<S> {
 
     fn poll_flush(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.holds_one && self.sent_bytes >= BETWEEN_BYTES && self.position.is_between_frames() {
-            (self.holds_one, self.sent_bytes, self.unwritten) = (false, 0, PONG);
+            self.holds_one = false;
+            self.sent_bytes = 0;
+            self.unwritten = PONG;
         }
         ready!(self.poll_unwritten(task))?;
         Pin::new(&mut self.inner).poll_flush(task)

@@ -35,7 +35,8 @@ impl Blocks {
             let (fitting, rest) = piece.split_at(piece.len().min(BLOCK_BYTES - block.len()));
             block.reserve_exact(capacity - block.len());
             block.extend_from_slice(fitting);
-            (self.len, piece) = (self.len + fitting.len(), rest);
+            self.len += fitting.len();
+            piece = rest;
         }
     }
 

@@ -41,11 +41,14 @@ async fn keep(call: Call<'_>, message: Bytes) -> Result<Bytes, Status> {
     };
     match progress {
         Keeping::Running(done, total) => {
-            (response.uploaded_bytes, response.total_bytes) = (done, total)
+            response.uploaded_bytes = done;
+            response.total_bytes = total;
         }
         Keeping::Done(base) => {
-            (response.done, response.revision) = (true, base.at.revision.cast_signed());
-            (response.uploaded_bytes, response.total_bytes) = (base.bytes, base.bytes);
+            response.done = true;
+            response.revision = base.at.revision.cast_signed();
+            response.uploaded_bytes = base.bytes;
+            response.total_bytes = base.bytes;
         }
         Keeping::Failed(_) => {}
     }

@@ -97,7 +97,8 @@ fn render(found: &KeyValue) -> pb::RenderResponse {
     match Document::read(&found.value, found.mod_revision.0) {
         Ok(Some(document)) => {
             rendered.kind = document.kind().unwrap_or_default().to_owned();
-            (rendered.json, rendered.yaml) = (document.json(), document.yaml());
+            rendered.json = document.json();
+            rendered.yaml = document.yaml();
         }
         Ok(None) => {}
         Err(why) => rendered.problem = why.to_string(),

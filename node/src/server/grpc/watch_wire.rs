@@ -172,10 +172,12 @@ fn head(response: &WatchResponse, member: &MemberStatus) -> pb::WatchResponse {
         WatchPayload::Created => head.created = true,
         WatchPayload::Canceled => head.canceled = true,
         WatchPayload::Compacted(revision) => {
-            (head.canceled, head.compact_revision) = (true, revision.0)
+            head.canceled = true;
+            head.compact_revision = revision.0;
         }
         WatchPayload::Rejected(reason) => {
-            (head.created, head.canceled) = (true, true);
+            head.created = true;
+            head.canceled = true;
             head.cancel_reason = reason.to_string();
         }
     }

@@ -98,7 +98,8 @@ fn read(head: &request::Parts) -> Result<Watch, Problem> {
     for (name, value) in query(head)? {
         match name.as_str() {
             "prefix" => {
-                (watch.interval, intervals) = (Interval::prefix(value.into()), intervals + 1)
+                watch.interval = Interval::prefix(value.into());
+                intervals += 1;
             }
             "revision" => watch.start = Revision(number(&name, &value, 0, i64::MAX)?),
             "prev_kv" => watch.prev_kv = flag(&name, &value)?,

@@ -60,7 +60,8 @@ impl Bucket {
     /// A new rate starts with a full bucket, so that raising a limit takes effect immediately.
     fn follow(&mut self, per_second: u64) {
         if per_second != self.per_second {
-            (self.per_second, self.full_at_ns) = (per_second, 0);
+            self.per_second = per_second;
+            self.full_at_ns = 0;
         }
     }
 }

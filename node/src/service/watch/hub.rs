@@ -357,7 +357,8 @@ impl Hub {
             .to
             .unwrap_or(current.max(self.position.unwrap_or(current)));
         if replay.to.is_none() && end.0 - replay.from.0 < REPLAY_REVISIONS_MAX {
-            (replay.to, watcher.next) = (Some(end), Some(replay.from.max(Revision(end.0 + 1))));
+            replay.to = Some(end);
+            watcher.next = Some(replay.from.max(Revision(end.0 + 1)));
             self.groups.set_live(watcher.group, replay.watcher, true);
         }
         Poll::Ready(Ok(Next::Replay(*replay, watcher.watch.clone(), end)))

@@ -75,7 +75,8 @@ mod tests {
     proptest! {
         #[test]
         fn watcher_index_finds_a_watcher_by_every_key_in_its_range(start in key(), end in key(), key in key()) {
-            let (mut interests, interval) = (Interests::default(), Interval::from_wire(start, end));
+            let mut interests = Interests::default();
+            let interval = Interval::from_wire(start, end);
             interests.add(&interval, 7);
             prop_assert!(!interval.contains(&key) || interests.candidates(&key).eq([7]));
             interests.remove(&interval, 7);

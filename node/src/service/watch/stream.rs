@@ -361,7 +361,8 @@ impl WatchStream {
                         let reserved = reserved.ok_or(errors::WATCH_WITHOUT_MEMORY)?;
                         return Ok(Some((Ok(Replayed::Large(large)), reserved)));
                     }
-                    (bytes_max, revisions.1) = (large.bytes, large.revision);
+                    bytes_max = large.bytes;
+                    revisions.1 = large.revision;
                 }
                 read => return Ok(Some(read)),
             }

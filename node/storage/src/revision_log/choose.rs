@@ -63,7 +63,8 @@ pub(super) fn choose_among(shared: &Shared, sealed: &[Listed], compacted: u64) -
             return blocker.map_or(Choice::Nothing, Choice::Check);
         }
         if listed.compacted_at < floor {
-            (floor, blocker) = (listed.compacted_at, Some(at));
+            floor = listed.compacted_at;
+            blocker = Some(at);
         }
     }
     Choice::Nothing

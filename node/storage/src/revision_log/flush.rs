@@ -253,7 +253,9 @@ impl Flush {
         shared.view.read().segments[&self.id]
             .len
             .store(len, Ordering::Release);
-        (self.file, self.id, self.nonce) = (file, next, nonce);
+        self.file = file;
+        self.id = next;
+        self.nonce = nonce;
         self.written = segment::HEADER_BYTES;
         Ok(())
     }

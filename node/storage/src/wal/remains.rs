@@ -51,7 +51,7 @@ pub(crate) fn collect(survey: &Survey) -> Remains {
         };
         let follows_seal = at > 0 && scans[at - 1].next == Some(scan.id);
         reader.header(scan, follows_seal || scan.id == 1);
-        reader.records(scan, watermark.and_then(|it| torn_from(scan, it)));
+        reader.records(scan, watermark.and_then(|synced| torn_from(scan, synced)));
     }
     Remains {
         end: reader.end(),

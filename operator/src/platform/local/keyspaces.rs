@@ -66,8 +66,8 @@ pub(super) fn read(manifest: &Manifest, clusters: &[String]) -> Result<Vec<KvKey
                  namespaces. Rename one."
             ));
         }
-        (keyspace.metadata.uid, keyspace.metadata.finalizers) =
-            (None, Some(vec![FINALIZER.to_owned()]));
+        keyspace.metadata.uid = None;
+        keyspace.metadata.finalizers = Some(vec![FINALIZER.to_owned()]);
         check(keyspace, manifest, clusters)
             .map_err(|why| format!("{file}: KvKeyspace {}: {why}.", keyspace.name_any()))?;
     }

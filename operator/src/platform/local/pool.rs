@@ -164,8 +164,8 @@ struct Tap<'a, R> {
 impl<R: Report> Report for Tap<'_, R> {
     fn progress(&mut self, progress: &Progress<'_>) {
         if let Some(last_report) = self.latest.borrow_mut().get_mut(progress.name) {
-            (last_report.status, last_report.is_converged) =
-                (progress.status.clone(), progress.converged);
+            last_report.status = progress.status.clone();
+            last_report.is_converged = progress.converged;
         }
         self.report.progress(progress);
     }

@@ -171,13 +171,15 @@ impl History {
     async fn quiet(&mut self) -> RunResult {
         {
             let mut store = self.around.api.store();
-            (store.lag, store.fault) = (0, None);
+            store.lag = 0;
+            store.fault = None;
         }
         {
             let mut group = self.around.group();
             group.mute.clear();
             group.unscheduled.clear();
-            (group.linger, group.call_fault) = (0, None);
+            group.linger = 0;
+            group.call_fault = None;
         }
         // The only member of a cluster cannot change its StorageClass, so scale up.
         if self.moves_at.is_some() && self.size == 1 {

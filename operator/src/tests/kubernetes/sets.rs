@@ -476,7 +476,8 @@ impl Admin for Node {
                 assert_eq!(group.bootstraps, 1, "a second bootstrap");
                 group.uuid = request.cluster_uuid;
                 group.leader = request.member_id;
-                (group.term, group.config_index) = (1, 1);
+                group.term = 1;
+                group.config_index = 1;
                 let slot = self.slot;
                 group.members.insert(request.member_id, (slot, true));
                 group.homes.insert(request.member_id, claim);
@@ -573,7 +574,8 @@ impl Admin for Node {
             let others = old.into_keys().filter(|id| *id != survivor);
             group.removed.extend(others);
             group.members.insert(survivor, (self.slot, true));
-            (group.epoch, group.leader) = (epoch, survivor);
+            group.epoch = epoch;
+            group.leader = survivor;
             group.recoveries += 1;
             group.config_index += 1;
             group.term += 1;
@@ -736,7 +738,8 @@ impl Admin for Node {
             group.expect_keyspace(&request.name, request.generation)?;
             let stored = group.keyspaces.entry(request.name.clone()).or_default();
             let generation = request.generation + 1;
-            (stored.name, stored.generation) = (request.name, generation);
+            stored.name = request.name;
+            stored.generation = generation;
             stored.settings = request.settings;
             match request.routes {
                 Some(it) if it.commit => (stored.routes, stored.next_routes) = (it.routes, None),
@@ -973,7 +976,8 @@ impl Around {
         group.files.retain(|slot, _| running.contains_key(slot));
         group.settings.retain(|slot, _| running.contains_key(slot));
         wire::check(&group.files, &group.ahead_s);
-        (group.running, group.told) = (running, told);
+        group.running = running;
+        group.told = told;
         group.elect();
         Self::report_ready(&group, store);
     }

@@ -657,7 +657,8 @@ impl World {
             }
             Step::LabelSlot { slot, role, .. } => {
                 let life = self.lives.get_mut(slot).ok_or("no life")?;
-                (life.label, life.labelled) = (*role, true);
+                life.label = *role;
+                life.labelled = true;
                 Ok(())
             }
             Step::SelectSlot { slot, selected, .. } => {
@@ -728,7 +729,8 @@ impl World {
         if let Some(volume) = self.volumes.get_mut(&stamp.slot) {
             let same = volume.stamp.as_ref() == Some(stamp);
             if adopt.is_some_and(|uid| format!("v{}", volume.uid) == uid.0) {
-                (volume.stamp, volume.labelled) = (Some(stamp.clone()), true);
+                volume.stamp = Some(stamp.clone());
+                volume.labelled = true;
                 return Ok(());
             }
             return if same {
@@ -819,7 +821,8 @@ impl World {
             .removed
             .extend(old.into_keys().filter(|id| *id != member));
         group.members = BTreeMap::from([(member, (Some(slot), Role::Voter))]);
-        (group.epoch, group.leader) = (epoch, member);
+        group.epoch = epoch;
+        group.leader = member;
         group.config_index += 2;
         group.term += 1;
         Ok(())
@@ -1062,7 +1065,8 @@ impl World {
     /// Removes the labels of a pod and its volume, and the volume's ownership annotations.
     pub fn unmark(&mut self, slot: Slot) {
         if let Some(volume) = self.volumes.get_mut(&slot) {
-            (volume.stamp, volume.labelled) = (None, false);
+            volume.stamp = None;
+            volume.labelled = false;
         }
         if let Some(life) = self.lives.get_mut(&slot) {
             life.labelled = false;
@@ -1087,7 +1091,8 @@ impl World {
     pub fn wipe(&mut self, slot: Slot, stamp: bool) {
         let directory = self.draw();
         if let Some(volume) = self.volumes.get_mut(&slot) {
-            (volume.joined, volume.restored) = (None, None);
+            volume.joined = None;
+            volume.restored = None;
             volume.directory = directory;
             if stamp {
                 volume.stamp = None;

@@ -39,7 +39,8 @@ impl Checks {
             }
             Message::AppendResponse { .. } | Message::HeartbeatResponse { .. } => {
                 let link = self.links.entry((to, term, from)).or_default();
-                (link.silent_ticks, link.has_answered) = (0, true);
+                link.silent_ticks = 0;
+                link.has_answered = true;
                 if matches!(envelope.message, Message::AppendResponse { .. }) {
                     link.repeated = None;
                 }
@@ -84,13 +85,8 @@ impl Checks {
             },
         )?;
         let refusal = Message::VoteResponse { granted: false };
-        let refuses = || {
-            running
-                .out
-                .messages
-                .iter()
-                .any(|sent| sent.message == refusal)
-        };
+        let messages = &running.out.messages;
+        let refuses = || messages.iter().any(|sent| sent.message == refusal);
         ensure(!is_repeated || !refuses(), "repeats-vote", || {
             format!("{to} voted for {from} in term {term}, but rejects the repeated request")
         })
@@ -107,7 +103,8 @@ impl Checks {
         for peer in membership.members().filter(|peer| *peer != id) {
             let link = self.links.entry((id, term, peer)).or_default();
             silent.extend((link.silent_ticks > ELECTION_TICKS).then_some(peer));
-            (link.silent_ticks, link.repeated) = (link.silent_ticks + 1, None);
+            link.silent_ticks += 1;
+            link.repeated = None;
         }
         let hears = super::is_quorum(membership, |voter| !silent.contains(voter));
         ensure(hears, "steps-down", || {

@@ -199,7 +199,8 @@ impl WalStore {
         // Flush the record that confirms the last sync. Without it, a power loss during recovery
         // could make the damage look like a torn write.
         read_from_device(&self.disk);
-        (self.rotten, self.awaits_verdict) = (true, true);
+        self.rotten = true;
+        self.awaits_verdict = true;
         Damage::Done(harm.to_string())
     }
 

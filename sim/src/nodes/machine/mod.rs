@@ -179,7 +179,8 @@ impl Machine {
         }
         let process = self.threads.new_process(&self.name);
         let mut state = self.state.lock();
-        (state.process, state.has_stalled) = (Some(process), false);
+        state.process = Some(process);
+        state.has_stalled = false;
         let seed = state.tape.next_u64();
         let errors = self.disk.faults_done();
         drop(state);

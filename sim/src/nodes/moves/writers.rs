@@ -154,7 +154,8 @@ impl Writer {
         match answer {
             Ok(revision) => {
                 self.saw(cluster, revision.0);
-                (self.value, self.last_read) = (value, None);
+                self.value = value;
+                self.last_read = None;
             }
             Err(error) if had_no_effect(&error) => {}
             Err(_) => _ = self.unknown.insert(value),
@@ -206,7 +207,8 @@ impl Writer {
             .filter(|(a, b)| a.value == b.value);
         observer.ensure(same.is_none_or(is_kept), "move-keeps", what);
         observer.ensure(revision.0 > self.floor, "revisions-rise", what);
-        (self.value, self.last_read) = (value, found);
+        self.value = value;
+        self.last_read = found;
         Some(())
     }
 

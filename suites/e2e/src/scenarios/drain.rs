@@ -147,7 +147,8 @@ fn write(mut client: Client, shared: &Shared) -> Result<()> {
         let put = client.ask("PUT", &format!("/key/k{count:06}"), r#"{"value":"v"}"#);
         if put.is_ok() {
             let pause_ms = u64::try_from((now() - last).as_millis())?;
-            (count, last) = (count + 1, now());
+            count += 1;
+            last = now();
             shared.pause_ms.fetch_max(pause_ms, Ordering::Relaxed);
             shared.acknowledged.store(count, Ordering::Relaxed);
         }

@@ -164,10 +164,8 @@ fn console(plugin: &Plugin<'_>) -> Result<()> {
             .trim_start_matches("http://")
             .split_once("/console/?ticket=")
             .context(link.clone())?;
-        let (address, port) = (
-            address.to_owned(),
-            address.rsplit(':').next().unwrap_or_default(),
-        );
+        let port = address.rsplit(':').next().unwrap_or_default();
+        let address = address.to_owned();
         let cookie = format!("Cookie: quorate-{port}={ticket}");
         let cases = [
             (format!("Origin: http://{address}"), "403 Forbidden"),

@@ -93,7 +93,8 @@ fn send(counts: &Counts, endpoints: &[String], client: u32, rate: u32, token: Op
             .header("grpc-timeout", "1S");
         let mut get = agent.get(format!("{url}/key/{key}?serializable"));
         if let Some((name, token)) = authorization {
-            (put, get) = (put.header(name, token), get.header(name, token));
+            put = put.header(name, token);
+            get = get.header(name, token);
         }
         let put = put.send(json!({"key": STANDARD.encode(&key), "value": value}).to_string());
         counts.ended[3].fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);

@@ -227,7 +227,8 @@ fn full_quota(setup: Setup<'_>) -> Result<()> {
 
 fn full_disk(mut setup: Setup<'_>) -> Result<()> {
     let data = setup.dir.join("m0");
-    (setup.server, setup.members) = (wrappers::on_a_volume(&setup.server, &data)?, 1);
+    setup.server = wrappers::on_a_volume(&setup.server, &data)?;
+    setup.members = 1;
     let mut world = setup.start()?.loaded();
     let status = world::status(&world.cluster.endpoint(0))?;
     let bytes = status["disk_free_bytes"].as_u64().unwrap_or(0) - (8 << 20);

@@ -303,7 +303,8 @@ impl Report for Screen {
             self.draw(&picture);
         } else if let Some(line) = line.filter(|line| *line != self.shown) {
             say(&line);
-            (self.shown, self.shown_at) = (line, Instant::now());
+            self.shown = line;
+            self.shown_at = Instant::now();
         }
         let is_plain = !self.live && !self.once && self.format != Format::Json;
         if let Some(console) = picture.console().filter(|_| is_plain && picture.converged)

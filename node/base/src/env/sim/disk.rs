@@ -278,7 +278,8 @@ impl SimDisk {
     /// Sets the disk's size. Writes and allocations fail if the files would exceed it.
     pub fn set_capacity(&self, bytes: u64) {
         let mut state = self.lock();
-        (state.capacity, state.room) = (bytes, bytes);
+        state.capacity = bytes;
+        state.room = bytes;
     }
 
     /// Sets how many more bytes the files can use, regardless of the disk's capacity.
@@ -568,7 +569,8 @@ impl State {
 
     fn close_all(&mut self) {
         for inode in self.inodes.values_mut() {
-            (inode.locked, inode.handles) = (false, 0);
+            inode.locked = false;
+            inode.handles = 0;
         }
     }
 }

@@ -95,7 +95,8 @@ mod tests {
             changes in prop::collection::vec(key(), 0..KEYS_MAX),
             probes in prop::collection::vec(key(), 8),
         ) {
-            let (mut keys, mut heads) = (Vec::<Vec<u8>>::new(), Heads::new(0, |_| &[]));
+            let mut keys = Vec::<Vec<u8>>::new();
+            let mut heads = Heads::new(0, |_| &[]);
             for key in changes {
                 match keys.binary_search(&key) {
                     Ok(at) => {

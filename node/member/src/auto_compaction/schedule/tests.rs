@@ -399,7 +399,8 @@ proptest! {
             check(&mut world, now, led);
         }
         // Eventually, a stable leader compacts everything older than the retention.
-        (world.facts.leads, world.succeeds) = (true, true);
+        world.facts.leads = true;
+        world.succeeds = true;
         world.set(last);
         let (reach_ms, keep) = match last {
             AutoCompaction::Off => return Ok(()),

@@ -144,7 +144,9 @@ impl Machine {
     /// Like [`Machine::open_with`], but returns the errors from reading values separately.
     pub fn open_damaged(disk: &SimDisk, options: Options) -> Result<(Self, Vec<Error>), Error> {
         let mut index = Index::default();
-        let (mut places, mut intervals, mut revision) = (Vec::new(), Vec::new(), 0);
+        let mut places = Vec::new();
+        let mut intervals = Vec::new();
+        let mut revision = 0;
         let (log, opened) =
             RevisionLog::open(disk.door(), DIR, options, &mut |found| match found {
                 Recovered::Put {
@@ -203,16 +205,14 @@ impl Machine {
             log.reader().note_dead(dead);
         }
         let applied = opened.mark.applied.index.0;
-        Ok((
-            Self {
-                log,
-                opened,
-                index,
-                revision,
-                applied,
-            },
-            errors,
-        ))
+        let machine = Self {
+            log,
+            opened,
+            index,
+            revision,
+            applied,
+        };
+        Ok((machine, errors))
     }
 
     /// Puts a key at the next revision.
