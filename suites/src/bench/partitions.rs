@@ -132,6 +132,7 @@ fn moving(stage: &Stage) -> Result<Vec<String>> {
     std::thread::scope(|scope| {
         let mover = scope.spawn(|| run(stage, "keyspace move t0 --context=c0 --to=c1"));
         let mut has_ended = false;
+        let mut has_lost_token = false;
         let mut attempts = 0;
         while !has_ended {
             has_ended = mover.is_finished();
@@ -142,7 +143,12 @@ fn moving(stage: &Stage) -> Result<Vec<String>> {
                     written += 1;
                 }
                 Err(error) if error.to_string().contains("has moved") => {
-                    // The move has replaced the target's user, which ends its earlier tokens.
+                    tenant = log_in(1)?;
+                    has_ended = false;
+                }
+                // The last step of the move replaces the target's user, and so ends its tokens.
+                Err(error) if error.to_string().contains("invalid auth token") => {
+                    ensure!(!std::mem::replace(&mut has_lost_token, true), error);
                     tenant = log_in(1)?;
                     has_ended = false;
                 }
