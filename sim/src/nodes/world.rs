@@ -51,6 +51,8 @@ pub struct World {
     pub actors: AtomicUsize,
     /// Whether the administrator leaves the membership alone, because a drill is changing it.
     pub is_admin_paused: AtomicBool,
+    /// Whether a mover that saw a feature level below 4 has sent this cluster an inexact move.
+    pub expects_inexact_move: AtomicBool,
     stage: Mutex<Stage>,
     /// The status of the member with the highest applied index that has been observed.
     furthest: Mutex<Option<Arc<MemberStatus>>>,
@@ -94,6 +96,7 @@ impl World {
             summary: Mutex::default(),
             actors: AtomicUsize::new(0),
             is_admin_paused: AtomicBool::new(false),
+            expects_inexact_move: AtomicBool::new(false),
             stage: Mutex::new(Stage::Faults),
             furthest: Mutex::default(),
             tape: Mutex::new(tape),

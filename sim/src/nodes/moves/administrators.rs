@@ -12,6 +12,7 @@ use quorate_api::keyspace::v1::move_request::Step;
 use quorate_base::env::Rng;
 use quorate_base::env::sim::Tape;
 use quorate_base::env::threads::wait;
+use quorate_base::feature_level::FeatureLevel;
 use quorate_kv::keyspace::{KeyspaceOp, Settings};
 use quorate_kv::{Interval, RangeRequest};
 use quorate_node::client::{Client, Terms};
@@ -21,6 +22,7 @@ use quorate_node::sim::{
 use quorate_operator::partitions::{Mover, Order, Outcome, Side, move_id, route_change};
 use quorate_raft::mark;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// The documented times after which a stalled move is rolled back, plus five seconds.
 const THAW_MS_MAX: u64 = 15_000;
@@ -33,6 +35,8 @@ pub struct Link {
     /// Selects the step of a move after which this connection fails for good.
     is_last: fn(&Step) -> bool,
     has_failed: bool,
+    /// Whether a cluster was below feature level 4 when the current mover started.
+    saw_old_level: bool,
 }
 
 pub fn links(worlds: &Pair) -> [Link; 2] {
@@ -41,6 +45,7 @@ pub fn links(worlds: &Pair) -> [Link; 2] {
         world,
         is_last: |_| false,
         has_failed: false,
+        saw_old_level: false,
     })
 }
 
@@ -145,6 +150,13 @@ impl Side for Link {
     async fn step(&mut self, request: pb::MoveRequest) -> Result<(), ()> {
         let is_activation = matches!(request.step, Some(Step::Activate(_) | Step::Serve(_)));
         let is_last = request.step.as_ref().is_some_and(self.is_last);
+        // The request may arrive long after both clusters have raised their feature level.
+        if self.saw_old_level && request.step.as_ref().is_some_and(starts_inexact_move) {
+            let world = &self.world;
+            world.expects_inexact_move.store(true, Ordering::Relaxed);
+            let note = || format!("mover: requests an inexact move of {}", request.name);
+            world.observer.note(note);
+        }
         let is_after_freeze = matches!(request.step, Some(Step::Seal(_))) || is_activation;
         if is_after_freeze && self.world.has_faults() && self.tape.chance(100) {
             sleep_ms(self.tape.below(14_000));
@@ -163,6 +175,13 @@ impl Side for Link {
         let listed = self.call(|client| async move { client.call(Terms::default()).users().await });
         listed.map(|(_, users)| users)
     }
+}
+
+fn starts_inexact_move(step: &Step) -> bool {
+    let Step::Prepare(prepare) = step else {
+        return false;
+    };
+    !prepare.progress.as_ref().is_some_and(|copy| copy.exact)
 }
 
 pub fn start(worlds: &Pair) {
@@ -237,6 +256,8 @@ fn relocate(
         allows_long_revisions: false,
     };
     let [source, target] = links.get_disjoint_mut([from, to]).ok()?;
+    let is_old = |cluster: &pb::ListResponse| cluster.feature_level < FeatureLevel::LINEAGES.0;
+    target.saw_old_level = listed.iter().any(is_old);
     let mover = Mover {
         order: &order,
         source,

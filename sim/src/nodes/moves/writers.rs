@@ -21,6 +21,7 @@ use quorate_node::sim::{Status, errors};
 use quorate_raft::mark;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 pub const WRITERS: u64 = 3;
 const TTL: i64 = 3;
@@ -196,8 +197,10 @@ impl Writer {
             if has_moved { "one-home" } else { "move-keeps" },
             what,
         );
+        let is_expected = |world: &Arc<World>| world.expects_inexact_move.load(Ordering::Relaxed);
+        let may_rewrite = !self.moves_exactly || worlds.iter().any(is_expected);
         let is_kept = |(now, before): (&KeyValue, &KeyValue)| {
-            let is_rewritten = !self.moves_exactly && now.mod_revision.0 > self.floor;
+            let is_rewritten = may_rewrite && now.mod_revision.0 > self.floor;
             (now.create_revision, now.version) == (before.create_revision, before.version)
                 && (now.mod_revision == before.mod_revision || is_rewritten)
         };
