@@ -37,7 +37,11 @@ fn overflow_the_hold(sh: &Shell, port: u16) {
         let (status, response) = http(port, "PUT", "/key/large", &body).expect("a response");
         assert_eq!(status, 200, "{response}");
         let revision = &serde_json::from_str::<Value>(&response).expect("JSON")["revision"];
-        sh.ok(&format!("compact {revision}"));
+        // A compaction frees the quota in the background, and a fast writer can outrun it.
+        let in_use = metric(port, "etcd_mvcc_db_total_size_in_use_in_bytes");
+        let is_half_full = in_use > QUOTA_BYTES as f64 / 2.0;
+        let wait = if is_half_full { " --physical" } else { "" };
+        sh.ok(&format!("compact {revision}{wait}"));
         let before =
             std::mem::replace(&mut bytes, metric(port, "etcd_mvcc_db_total_size_in_bytes"));
         shrinks += usize::from(bytes < before);
