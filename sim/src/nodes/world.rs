@@ -51,8 +51,8 @@ pub struct World {
     pub actors: AtomicUsize,
     /// Whether the administrator leaves the membership alone, because a drill is changing it.
     pub is_admin_paused: AtomicBool,
-    /// Whether a mover that saw a feature level below 4 has sent this cluster an inexact move.
-    pub expects_inexact_move: AtomicBool,
+    /// The keyspaces for which a mover that saw a feature level below 4 requested an inexact move.
+    pub inexact_moves: Mutex<BTreeSet<String>>,
     stage: Mutex<Stage>,
     /// The status of the member with the highest applied index that has been observed.
     furthest: Mutex<Option<Arc<MemberStatus>>>,
@@ -96,7 +96,7 @@ impl World {
             summary: Mutex::default(),
             actors: AtomicUsize::new(0),
             is_admin_paused: AtomicBool::new(false),
-            expects_inexact_move: AtomicBool::new(false),
+            inexact_moves: Mutex::new(BTreeSet::new()),
             stage: Mutex::new(Stage::Faults),
             furthest: Mutex::default(),
             tape: Mutex::new(tape),

@@ -22,7 +22,6 @@ use quorate_node::sim::{
 use quorate_operator::partitions::{Mover, Order, Outcome, Side, move_id, route_change};
 use quorate_raft::mark;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// The documented times after which a stalled move is rolled back, plus five seconds.
 const THAW_MS_MAX: u64 = 15_000;
@@ -35,7 +34,7 @@ pub struct Link {
     /// Selects the step of a move after which this connection fails for good.
     is_last: fn(&Step) -> bool,
     has_failed: bool,
-    /// Whether a cluster was below feature level 4 when the current mover started.
+    /// For a target: whether either cluster was below feature level 4 when the mover started.
     saw_old_level: bool,
 }
 
@@ -153,7 +152,7 @@ impl Side for Link {
         // The request may arrive long after both clusters have raised their feature level.
         if self.saw_old_level && request.step.as_ref().is_some_and(starts_inexact_move) {
             let world = &self.world;
-            world.expects_inexact_move.store(true, Ordering::Relaxed);
+            world.inexact_moves.lock().insert(request.name.clone());
             let note = || format!("mover: requests an inexact move of {}", request.name);
             world.observer.note(note);
         }

@@ -21,7 +21,6 @@ use quorate_node::sim::{Status, errors};
 use quorate_raft::mark;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 pub const WRITERS: u64 = 3;
 const TTL: i64 = 3;
@@ -42,7 +41,7 @@ pub struct Writer {
     /// The writer's lease, and the time before which it must not expire.
     lease: Option<(LeaseId, u64)>,
     count: u64,
-    /// Whether moves must preserve mod revisions: both clusters had feature level 4 from the start.
+    /// Whether both clusters had feature level 4, and no moving keyspace, before the first request.
     moves_exactly: bool,
 }
 
@@ -197,7 +196,7 @@ impl Writer {
             if has_moved { "one-home" } else { "move-keeps" },
             what,
         );
-        let is_expected = |world: &Arc<World>| world.expects_inexact_move.load(Ordering::Relaxed);
+        let is_expected = |world: &Arc<World>| world.inexact_moves.lock().contains(self.keyspace);
         let may_rewrite = !self.moves_exactly || worlds.iter().any(is_expected);
         let is_kept = |(now, before): (&KeyValue, &KeyValue)| {
             let is_rewritten = may_rewrite && now.mod_revision.0 > self.floor;
