@@ -1,6 +1,6 @@
 # syntax=docker/dockerfile:1
 # Builds the Quorate image. It contains one static binary, for members and for the operator.
-#   docker build -t quorate/quorate:0.3.0 .
+#   docker build -t quorate/quorate:0.4.0 .
 # The image has CA roots for backups over HTTPS, but no shell and no libraries. It runs as a numeric
 # non-root user and supports a read-only root file system. A member needs only its data directory.
 # `cargo xtask image` builds an equivalent image without a container engine, and the end-to-end tests use
@@ -31,7 +31,7 @@ RUN ! readelf --program-headers /image/usr/local/bin/quorate | grep -q INTERP &&
     echo 'quorate:x:65532:' > /image/etc/group
 
 FROM scratch
-ARG VERSION=0.3.0
+ARG VERSION=0.4.0
 LABEL org.opencontainers.image.title="quorate"
 LABEL org.opencontainers.image.description="A replicated key-value store that speaks the etcd v3 API, and its Kubernetes operator"
 LABEL org.opencontainers.image.licenses="Apache-2.0"

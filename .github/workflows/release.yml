@@ -1,4 +1,4 @@
-# A tag such as v0.3.0 runs both lists of checks. If they pass, it publishes the images and drafts a release.
+# A tag such as v0.4.0 runs both lists of checks. If they pass, it publishes the images and drafts a release.
 # The repository needs the variables IMAGE and REGISTRY_USER, and the secret REGISTRY_PASSWORD.
 name: Release
 on:

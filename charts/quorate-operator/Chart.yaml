@@ -3,8 +3,8 @@ name: quorate-operator
 description: The Kubernetes operator for Quorate, a replicated key-value store that serves the etcd v3 API.
 type: application
 # `cargo xtask fix` copies both versions and the image tag below from Cargo.toml.
-version: 0.3.0
-appVersion: "0.3.0"
+version: 0.4.0
+appVersion: "0.4.0"
 kubeVersion: ">=1.33.0-0"
 keywords:
   - etcd
@@ -42,4 +42,4 @@ annotations:
           size: 8Gi
   artifacthub.io/images: |
     - name: quorate
-      image: quorate/quorate:0.3.0
+      image: quorate/quorate:0.4.0

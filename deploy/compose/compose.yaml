@@ -3,7 +3,7 @@
 name: quorate
 
 x-member: &member
-  image: quorate/quorate:0.3.0
+  image: quorate/quorate:0.4.0
   restart: unless-stopped
   stop_grace_period: 30s
   environment:

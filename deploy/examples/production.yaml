@@ -8,7 +8,7 @@ metadata:
 spec:
   # Five members can survive a failure during maintenance.
   replicas: 5
-  version: 0.3.0
+  version: 0.4.0
   image:
     repository: quorate/quorate
     pullPolicy: IfNotPresent

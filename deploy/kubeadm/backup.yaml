@@ -22,7 +22,7 @@ spec:
             - {key: node-role.kubernetes.io/control-plane, effect: NoSchedule}
           containers:
             - name: backup
-              image: quorate/quorate:0.3.0
+              image: quorate/quorate:0.4.0
               args:
                 - snapshot
                 - export

@@ -3,7 +3,7 @@
 spec:
   containers:
     - name: etcd
-      image: quorate/quorate:0.3.0
+      image: quorate/quorate:0.4.0
       # Only root can read the keys and the data directory that kubeadm creates.
       securityContext:
         runAsUser: 0

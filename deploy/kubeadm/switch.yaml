@@ -10,7 +10,7 @@ spec:
   priorityClassName: system-node-critical
   containers:
     - name: quorate
-      image: quorate/quorate:0.3.0
+      image: quorate/quorate:0.4.0
       command:
         - etcd
         - --name=@NAME@

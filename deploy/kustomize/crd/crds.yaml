@@ -5178,10 +5178,10 @@ spec:
                     type: string
                 type: object
               version:
-                default: "0.3.0"
+                default: "0.4.0"
                 description: |-
                   Version of the members, `major.minor.patch`. It is also the tag of the image, unless
-                  `image` names another. Default: `0.3.0`.
+                  `image` names another. Default: `0.4.0`.
                 maxLength: 64
                 pattern: ^[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z.-]+)?$
                 type: string

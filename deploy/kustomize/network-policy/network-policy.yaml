@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
 spec:
   podSelector:

@@ -18,7 +18,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
 ---
 # People with the built-in roles of a namespace may do with its clusters and keyspaces what the role says.
@@ -31,7 +31,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
@@ -50,7 +50,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -68,7 +68,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -85,7 +85,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
 rules:
   - apiGroups: [quorate.dev]
@@ -144,7 +144,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
 rules:
   - apiGroups: [""]
@@ -166,7 +166,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -186,7 +186,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -207,7 +207,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
 rules:
   # A name cannot restrict `create`: the object does not exist yet.
@@ -229,7 +229,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -250,7 +250,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
 spec:
   selector:
@@ -272,7 +272,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
 spec:
   replicas: 1
@@ -292,7 +292,7 @@ spec:
         app.kubernetes.io/managed-by: kubectl
         app.kubernetes.io/name: quorate-operator
         app.kubernetes.io/part-of: quorate
-        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/version: 0.4.0
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:
@@ -307,7 +307,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: operator
-          image: quorate/quorate:0.3.0
+          image: quorate/quorate:0.4.0
           imagePullPolicy: IfNotPresent
           args:
             - operator
@@ -365,7 +365,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
 spec:
   # A warning must never block a request.
@@ -400,7 +400,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
 spec:
   failurePolicy: Fail
@@ -430,7 +430,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
 spec:
   policyName: quorate-operator-warnings
@@ -445,7 +445,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/component: operator
 spec:
   policyName: quorate-operator-foreground-deletion

@@ -20,7 +20,7 @@ pub struct Release {
 }
 
 /// All releases, oldest first.
-pub const RELEASES: [Release; 4] = [
+pub const RELEASES: [Release; 5] = [
     Release {
         commit: "f9a231c",
         version: "0.1.0",
@@ -48,6 +48,13 @@ pub const RELEASES: [Release; 4] = [
         format: 5,
         feature_level: 4,
         fixture: "release-0.2.0",
+    },
+    Release {
+        commit: "11120e4f",
+        version: "0.3.0",
+        format: 6,
+        feature_level: 5,
+        fixture: "release-0.3.0",
     },
 ];
 

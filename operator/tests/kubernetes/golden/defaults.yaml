@@ -353,7 +353,7 @@ spec:
         envFrom:
         - configMapRef:
             name: orders-config-44136fa355
-        image: quorate/quorate:0.3.0
+        image: quorate/quorate:0.4.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
