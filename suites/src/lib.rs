@@ -9,6 +9,7 @@ pub mod compat;
 pub mod drills;
 pub mod foreign;
 pub mod locks;
+pub mod outages;
 pub mod quickstart;
 pub mod switch;
 pub mod upgrade;

@@ -27,7 +27,9 @@ mod tidy;
 
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
-use quorate_suites::{bench, clients, compat, drills, foreign, locks, quickstart, switch, upgrade};
+use quorate_suites::{
+    bench, clients, compat, drills, foreign, locks, outages, quickstart, switch, upgrade,
+};
 use quorate_support::{etcd, notices, releases};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -156,9 +158,11 @@ enum Command {
     },
     /// Measures Quorate and etcd in the same run (needs Go).
     Bench(bench::Options),
-    /// Runs one outage of the benchmark, in the namespaces that `bench` has created for it.
+    /// Compares what clients lose on Quorate and on etcd under seeded faults (needs root and Go).
+    Outages(outages::Options),
+    /// Plays one scenario of `outages` or `bench`, in the namespaces that were created for it.
     #[command(hide = true)]
-    BenchOutage(bench::Outage),
+    OutageCase(outages::Case),
     /// Builds the container image without a container engine.
     #[command(disable_help_flag = true)]
     Image(E2eArgs),
@@ -231,7 +235,8 @@ fn main() -> ExitCode {
         Command::Differential(options) => compat::differential::run(&options),
         Command::Foreign(options) => foreign::run(&options),
         Command::Bench(options) => bench::run(&options),
-        Command::BenchOutage(case) => bench::run_outage(&case),
+        Command::Outages(options) => outages::run(&options),
+        Command::OutageCase(case) => outages::run_case(&case),
         Command::Image(E2eArgs { args }) => Err(kube::exec("image", &args)),
         Command::Kube(E2eArgs { args }) => Err(kube::exec("kube", &args)),
         Command::Chart(options) => chart::run(&options),

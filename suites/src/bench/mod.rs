@@ -30,7 +30,6 @@ mod stats;
 mod training;
 mod trials;
 
-pub use outages::{Case as Outage, scene::run as run_outage};
 pub use training::train;
 
 use anyhow::{Context, Result, bail, ensure};

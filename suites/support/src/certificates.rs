@@ -7,8 +7,8 @@ use std::path::Path;
 /// The certificates are valid for this host name, and for `127.0.0.1`.
 pub const HOST: &str = "members.test";
 
-/// Writes new P-256 keys and certificates to `dir`. The CA `ca` issues `server` and `client`, and
-/// the CA `peer-ca` issues `peer`. Each name has a `.key` and a `.crt` file.
+/// Writes new P-256 keys and certificates to `dir`. The CA `ca` issues `server`, `client` and
+/// `proxy`, and the CA `peer-ca` issues `peer`. Each name has a `.key` and a `.crt` file.
 pub fn create(dir: &Path) -> Result<()> {
     packages::need("openssl", "openssl")?;
     std::fs::create_dir_all(dir)?;
@@ -24,15 +24,18 @@ pub fn create(dir: &Path) -> Result<()> {
         shell::output("openssl", &Vec::from_iter(args.iter().map(String::as_str)))
     };
     let request = |name: &str| {
+        // `etcd grpc-proxy` rejects its own certificate if that has a common name.
+        let field = if name == "proxy" { "O" } else { "CN" };
         format!(
             "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout ./{name}.key \
-             -subj /CN={name}"
+             -subj /{field}={name}"
         )
     };
     for ca in ["ca", "peer-ca"] {
         openssl(&format!("{} -x509 -days 2 -out ./{ca}.crt", request(ca)))?;
     }
-    for (name, ca) in [("server", "ca"), ("client", "ca"), ("peer", "peer-ca")] {
+    for name in ["server", "client", "proxy", "peer"] {
+        let ca = if name == "peer" { "peer-ca" } else { "ca" };
         openssl(&format!("{} -out ./request", request(name)))?;
         openssl(&format!(
             "x509 -req -in ./request -CA ./{ca}.crt -CAkey ./{ca}.key -CAcreateserial -days 2 \

@@ -77,7 +77,7 @@ impl Default for Layout {
     }
 }
 
-/// Running members. Dropping the value kills them. Except for a site, it deletes their directory.
+/// Running members. Dropping the value kills them. By default, it deletes their directory.
 pub struct Cluster {
     members: [Option<Process>; SLOTS],
     layout: Layout,
@@ -168,7 +168,7 @@ impl Cluster {
             ..Layout::default()
         };
         let mut site = Self::stopped(&server, dir, base_port, &flags, layout)?;
-        site.keeps_files = true;
+        site.keep_files();
         site.add_clocks()?;
         Ok(site)
     }
@@ -188,6 +188,11 @@ impl Cluster {
             has_clocks: self.has_clocks,
             keeps_files: self.keeps_files,
         }
+    }
+
+    /// Leaves the directory in place when the cluster is dropped.
+    pub fn keep_files(&mut self) {
+        self.keeps_files = true;
     }
 
     /// Returns the directory that holds the members' data directories and logs.

@@ -1,5 +1,5 @@
-//! Creates programs that start a server with a slow disk, a small volume, another number of cores
-//! or its own group.
+//! Creates programs that start a server with a slow disk, a small volume, another number of cores,
+//! a memory limit or its own group.
 
 use crate::cluster::Server;
 use crate::shell;
@@ -39,6 +39,12 @@ pub fn with_cores(server: &Server, dir: &Path, cores: u32) -> Result<Server> {
     compile("cores.c", &["-shared", "-fPIC", &define], &library)?;
     let prefix = format!("env LD_PRELOAD={library:?}");
     prefixed(server, &prefix, dir.join("with-cores"))
+}
+
+/// Makes the runtime of a Go server keep its memory below this many MiB.
+pub fn with_go_memory_limit(server: &Server, dir: &Path, mib: u32) -> Result<Server> {
+    let prefix = format!("env GOMEMLIMIT={mib}MiB");
+    prefixed(server, &prefix, dir.join("with-memory-limit"))
 }
 
 /// Runs the member `mN` with the group ID `first_group + N`, by which a firewall can recognize it.

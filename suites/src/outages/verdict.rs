@@ -1,0 +1,271 @@
+//! Decides whether a client has fared worse on Quorate than on etcd. It does no I/O.
+//!
+//! `docs/internals/benchmarking.md` gives the reasons for the margins.
+
+use super::scenario::{Activity, Client, REQUEST_INTERVAL_MS, RETRY_TIMEOUT_MS, Round, Scenario};
+use anyhow::{Context, Result};
+use serde_json::Value;
+use std::fmt;
+
+/// The time that chance may add to each fault. An election takes one to two seconds.
+const CHANCE_MS: u64 = 2000;
+/// A count or a time may also exceed etcd's by this fraction of it.
+const SHARE: u64 = 4;
+/// How often a client may reconnect in each fault: to leave a member, and to return to it.
+const RECONNECTIONS_PER_FAULT: u64 = 2;
+
+/// Something that is counted for each client. Less is better.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Measure {
+    EndedWatches,
+    MissedEvents,
+    LostLeases,
+    LostLocks,
+    OverwrittenValues,
+    FailedRequests,
+    Reconnections,
+    Recovery,
+}
+
+impl Measure {
+    /// The measures of what a client loses. They do not depend on the speed of the machine.
+    pub const LOSSES: [Self; 5] = [
+        Self::EndedWatches,
+        Self::MissedEvents,
+        Self::LostLeases,
+        Self::LostLocks,
+        Self::OverwrittenValues,
+    ];
+    pub const COUNTS_AND_TIMES: [Self; 3] =
+        [Self::FailedRequests, Self::Reconnections, Self::Recovery];
+
+    /// Returns the name in the clients' figures.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::EndedWatches => "ended watches",
+            Self::MissedEvents => "missed events",
+            Self::LostLeases => "lost leases",
+            Self::LostLocks => "lost locks",
+            Self::OverwrittenValues => "overwritten values",
+            Self::FailedRequests => "failed requests",
+            Self::Reconnections => "reconnections",
+            Self::Recovery => "milliseconds to recover",
+        }
+    }
+}
+
+/// Reads one of a client's figures.
+pub fn figure(figures: &Value, name: &str) -> Result<u64> {
+    let found = figures[name].as_u64();
+    found.with_context(|| format!("the clients have not reported the {name}"))
+}
+
+/// One way in which a client has fared worse on Quorate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Harm {
+    /// The round's index in the scenario.
+    pub round: usize,
+    pub client: Client,
+    pub measure: Measure,
+    /// The figures of Quorate and of etcd in each run.
+    pub runs: Vec<[u64; 2]>,
+    /// The first errors that the client got from Quorate.
+    pub errors: Vec<String>,
+}
+
+/// Returns the highest figure on Quorate that is not worse than the client's figures on etcd.
+fn limit(
+    measure: Measure,
+    on_etcd: &Value,
+    client: &Client,
+    round: &Round,
+    members: usize,
+) -> Result<u64> {
+    let theirs = figure(on_etcd, measure.name())?;
+    let copies = client.route.copies(members) as u64;
+    let faults = round.faults() as u64;
+    let interval_ms = match client.activity {
+        Activity::Retries => RETRY_TIMEOUT_MS + REQUEST_INTERVAL_MS,
+        _ => REQUEST_INTERVAL_MS,
+    };
+    let by_chance = faults * copies * CHANCE_MS.div_ceil(interval_ms);
+
+    let margin = match measure {
+        Measure::EndedWatches | Measure::OverwrittenValues => 0,
+        // If etcd misses events too, their number depends on when its watch was replaced.
+        Measure::MissedEvents if theirs > 0 => theirs / SHARE + 2 * by_chance,
+        Measure::MissedEvents => 0,
+        Measure::LostLeases | Measure::LostLocks => figure(on_etcd, "close calls")?,
+        Measure::FailedRequests if client.activity == Activity::Nothing => 0,
+        Measure::FailedRequests => theirs / SHARE + by_chance,
+        Measure::Reconnections => theirs / SHARE + faults * copies * RECONNECTIONS_PER_FAULT,
+        Measure::Recovery => theirs / SHARE + CHANCE_MS,
+    };
+    Ok(theirs + margin)
+}
+
+/// Compares the figures of each round that both stores have played.
+pub fn compare(
+    scenario: &Scenario,
+    measures: &[Measure],
+    on_quorate: &[Value],
+    on_etcd: &[Value],
+) -> Result<Vec<Harm>> {
+    let mut harms = Vec::new();
+    for (index, (ours, theirs)) in on_quorate.iter().zip(on_etcd).enumerate() {
+        let round = &scenario.rounds[index];
+        for client in round.clients() {
+            let ours = &ours[client.to_string()];
+            let theirs = &theirs[client.to_string()];
+            let errors = ours["errors"].as_array().into_iter().flatten();
+            let errors = errors.filter_map(Value::as_str).map(str::to_owned);
+
+            for &measure in measures {
+                let found = figure(ours, measure.name())?;
+                if found > limit(measure, theirs, client, round, scenario.setting.members)? {
+                    harms.push(Harm {
+                        round: index,
+                        client: *client,
+                        measure,
+                        runs: vec![[found, figure(theirs, measure.name())?]],
+                        errors: errors.clone().collect(),
+                    });
+                }
+            }
+        }
+    }
+    Ok(harms)
+}
+
+/// Returns the suspected harms that another run has shown again, with the figures of both.
+pub fn confirm(suspected: Vec<Harm>, again: &[Harm]) -> Vec<Harm> {
+    let subject = |harm: &Harm| (harm.round, harm.client, harm.measure);
+    let confirmed = suspected.into_iter().filter_map(|mut harm| {
+        let repeated = again.iter().find(|it| subject(it) == subject(&harm))?;
+        harm.runs.extend(&repeated.runs);
+        Some(harm)
+    });
+    confirmed.collect()
+}
+
+impl fmt::Display for Harm {
+    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        let side = |store: usize| {
+            Vec::from_iter(self.runs.iter().map(|run| run[store].to_string())).join(", ")
+        };
+        let round = self.round + 1;
+        let name = self.measure.name();
+
+        write!(f, "  round {round}, {}: {name}: ", self.client)?;
+        write!(f, "{} on Quorate, and {} on etcd", side(0), side(1))?;
+        self.errors
+            .iter()
+            .try_for_each(|error| write!(f, "\n      {error}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::scenario::{Library, Load, Role, Route, Step};
+    use super::super::seed;
+    use super::*;
+    use serde_json::json;
+
+    const ON_LEADER: Client = Client {
+        activity: Activity::Requests { timeout_s: 2 },
+        library: Library::Go,
+        route: Route::Member(Role::LEADER),
+    };
+    const BALANCED: Client = Client {
+        route: Route::Balancer,
+        ..ON_LEADER
+    };
+
+    fn all_measures() -> Vec<Measure> {
+        [&Measure::LOSSES[..], &Measure::COUNTS_AND_TIMES].concat()
+    }
+
+    /// Returns three members with one client and one fault.
+    fn scenario(client: Client) -> Scenario {
+        let mut scenario = seed::scenario(0);
+        scenario.setting.members = 3;
+        scenario.rounds[0].load = Load::Clients(vec![client]);
+        scenario.rounds[0].steps = vec![Step::Fault];
+        scenario
+    }
+
+    /// Returns the figures of one round, in which all but the given ones are zero.
+    fn figures(client: Client, given: &[(&str, u64)]) -> [Value; 1] {
+        let mut figures = json!({"close calls": 0});
+        for measure in all_measures() {
+            figures[measure.name()] = json!(0);
+        }
+        for (name, value) in given {
+            figures[name] = json!(value);
+        }
+        [json!({client.to_string(): figures})]
+    }
+
+    fn harms(client: Client, ours: &[(&str, u64)], theirs: &[(&str, u64)]) -> Vec<Harm> {
+        let [ours, theirs] = [ours, theirs].map(|given| figures(client, given));
+        compare(&scenario(client), &all_measures(), &ours, &theirs).unwrap()
+    }
+
+    /// Returns the lowest figure that counts as worse than etcd's.
+    fn first_worse(client: Client, measure: Measure, theirs: u64) -> u64 {
+        let name = measure.name();
+        let is_worse = |ours: &u64| !harms(client, &[(name, *ours)], &[(name, theirs)]).is_empty();
+        (theirs..).find(is_worse).unwrap()
+    }
+
+    #[test]
+    fn one_loss_that_etcd_avoids_is_worse() {
+        for measure in Measure::LOSSES {
+            assert_eq!(first_worse(BALANCED, measure, 0), 1, "{measure:?}");
+        }
+        assert_eq!(first_worse(BALANCED, Measure::EndedWatches, 2), 3);
+    }
+
+    #[test]
+    fn counts_and_times_have_their_stated_margins() {
+        assert_eq!(first_worse(ON_LEADER, Measure::FailedRequests, 0), 5);
+        assert_eq!(first_worse(ON_LEADER, Measure::FailedRequests, 40), 55);
+        assert_eq!(first_worse(BALANCED, Measure::FailedRequests, 0), 13);
+        assert_eq!(first_worse(ON_LEADER, Measure::Reconnections, 0), 3);
+        assert_eq!(first_worse(ON_LEADER, Measure::Recovery, 4000), 7001);
+        assert_eq!(first_worse(ON_LEADER, Measure::MissedEvents, 20), 34);
+    }
+
+    #[test]
+    fn idle_client_may_not_fail_its_only_request() {
+        let idle = Client {
+            activity: Activity::Nothing,
+            ..ON_LEADER
+        };
+        assert_eq!(first_worse(idle, Measure::FailedRequests, 0), 1);
+    }
+
+    #[test]
+    fn lease_that_etcd_has_only_just_kept_may_be_lost() {
+        let on_etcd = [("close calls", 1)];
+        assert_eq!(harms(BALANCED, &[("lost leases", 1)], &on_etcd), []);
+        assert_eq!(harms(BALANCED, &[("lost leases", 2)], &on_etcd).len(), 1);
+    }
+
+    #[test]
+    fn harm_is_confirmed_only_if_the_same_measure_is_worse_again() {
+        let first = harms(ON_LEADER, &[("lost leases", 1), ("reconnections", 9)], &[]);
+        let second = harms(ON_LEADER, &[("lost locks", 1), ("reconnections", 8)], &[]);
+
+        let confirmed = Vec::from_iter(confirm(first, &second).iter().map(Harm::to_string));
+        let expected = "  round 1, requests with a timeout of 2 s (Go, on the leader): \
+                        reconnections: 9, 8 on Quorate, and 0, 0 on etcd";
+        assert_eq!(confirmed, [expected]);
+    }
+
+    #[test]
+    fn client_without_figures_is_an_error() {
+        let ours = figures(BALANCED, &[]);
+        assert!(compare(&scenario(ON_LEADER), &Measure::LOSSES, &ours, &ours).is_err());
+    }
+}
