@@ -94,7 +94,7 @@ pub mod sim {
     };
     pub use crate::server::grpc::txn_wire::decode as decode_txn;
     pub use crate::service::{
-        Call, Check, Code, Config, Lists, Movable, Password, Piece, Probe, Service, Status, Watch,
+        Call, Check, Code, Config, Lists, Password, Piece, Probe, Service, Status, Watch,
         WatchPayload, WatchResponse, errors,
     };
     pub use crate::settings::Settings;

@@ -224,6 +224,8 @@ async fn g10_large_deletion_yields_every_key_after_compaction_and_restart() {
         .await
         .unwrap();
     let lone = lone.restarted().await;
+    let progress = next(&mut live.responses).await;
+    assert_eq!(progress.header.unwrap().revision, 5002);
     assert_eq!(
         live.responses.message().await.unwrap_err().message(),
         "etcdserver: server stopped"

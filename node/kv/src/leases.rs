@@ -1,9 +1,9 @@
 //! The replicated state of leases, and the keys attached to each lease.
 //!
-//! A lease is *active* while its keep-alives bypass the Raft log. Only the leader knows its
-//! remaining time, and a new leader restarts it with the full TTL. A lease that receives no
-//! keep-alives becomes *idle*: the log records its remaining time, and its next keep-alive goes
-//! through the log. `docs/internals/leases.md` explains the design.
+//! A new lease is *idle*: the log records its remaining time. Its first keep-alive goes through the
+//! log, and makes it *active*. Further keep-alives bypass the log, so only the leader knows the
+//! remaining time, and a new leader restarts the full TTL. `docs/internals/leases.md` explains the
+//! design.
 //!
 //! This module must not know the current time.
 

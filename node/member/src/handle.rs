@@ -12,7 +12,7 @@ use crate::driver::volume::Volume;
 use crate::ids::added_member_id;
 use crate::peer::{LeaseQuestion, MemberChange, MemberRequest};
 use crate::reply::{Reply, Reservation};
-use crate::serving::Serving;
+use crate::serving::{Clients, Serving};
 use crate::types::{
     AdminError, Bootstrap, CanStop, CatchUp, Join, MemberStatus, MembershipView, Origin, Recover,
     RequestError,
@@ -116,9 +116,9 @@ impl Handle {
         answer.await.unwrap_or(Err(RequestError::Stopped))
     }
 
-    /// Asks the leader for a lease's remaining ms, after renewing it if `renews` is set. A result
-    /// also acts as a [`Handle::read_barrier`]. Returns `None` if the leader does not know, or if
-    /// the renewal must go through the log.
+    /// Asks the leader for a lease's remaining ms, after renewing it if `renews` is set. It works
+    /// while this member lags. Returns `None` if the leader does not know, or if the renewal must
+    /// go through the log.
     pub async fn ask_lease(&self, id: kv::LeaseId, renews: bool) -> Option<u64> {
         let (reply, answer) = Reply::channel();
         let question = LeaseQuestion { id: id.0, renews };
@@ -160,8 +160,8 @@ impl Handle {
         self.shared.status.load().serving
     }
 
-    /// Returns a receiver that is notified when [`Handle::serving`] changes.
-    pub fn watch_serving(&self) -> watch::Receiver<Serving> {
+    /// Returns a receiver of the serving state, and of what the clients should do.
+    pub fn watch_serving(&self) -> watch::Receiver<(Serving, Clients)> {
         self.shared.serving.subscribe()
     }
 
@@ -212,6 +212,11 @@ impl Handle {
     /// Returns the tracker of free space on the volume that holds the data directory.
     pub fn volume(&self) -> &Volume {
         &self.shared.volume
+    }
+
+    /// Returns whether this member's volume is nearly full, and the others are no quorum with space.
+    pub fn lacks_space(&self) -> bool {
+        self.shared.lacks_space()
     }
 
     /// Returns how long background work must sleep after a step that has processed `bytes`, so that

@@ -2,6 +2,8 @@
 //!
 //! `core/serving.rs` computes it. Probes, the status and the client port only read it.
 
+use crate::types::{MemberStatus, Phase};
+
 /// Whether a member can serve clients, and if not, why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Serving {
@@ -21,7 +23,7 @@ pub enum Serving {
     CutOff,
     /// The member is stopping, or is about to be removed.
     Leaving,
-    /// The node is not a working member, or its disk has been stalled for too long.
+    /// The node is not a working member, its volume is full, or its disk has stalled for too long.
     Out,
 }
 
@@ -30,9 +32,9 @@ pub enum Serving {
 pub enum Clients {
     /// They would gain nothing from a move.
     Stay,
-    /// They should use another member. A new connection waits, because the state is temporary.
-    Wait,
-    /// They should use another member. A new connection can still get the status and local reads.
+    /// They should prefer another member. This one still serves those that have no other.
+    Move,
+    /// They must use another member, as if this one were down.
     Leave,
 }
 
@@ -66,13 +68,31 @@ impl Serving {
         }
     }
 
-    /// Returns what the member's clients should do in this state.
+    /// Returns whether clients would gain nothing from a move.
     #[must_use]
-    pub const fn clients(self) -> Clients {
-        match self {
-            Self::Serving | Self::NoQuorum | Self::Stalled | Self::DiskStalled => Clients::Stay,
-            Self::Starting | Self::Behind | Self::Leaving => Clients::Wait,
-            Self::CutOff | Self::Out => Clients::Leave,
+    pub const fn keeps_clients(self) -> bool {
+        matches!(
+            self,
+            Self::Serving | Self::NoQuorum | Self::Stalled | Self::DiskStalled
+        )
+    }
+}
+
+impl MemberStatus {
+    /// Returns what this member's clients should do.
+    #[must_use]
+    pub fn clients(&self) -> Clients {
+        // A member with a full volume works for as long as it has memory for new entries.
+        let works = self.phase == Phase::Joined && !self.resources.sheds_clients;
+        match self.serving {
+            serving if serving.keeps_clients() => Clients::Stay,
+            Serving::Behind | Serving::CutOff => Clients::Move,
+            Serving::Out if works => Clients::Move,
+            _ => Clients::Leave,
         }
+    }
+
+    pub(crate) fn serving_and_clients(&self) -> (Serving, Clients) {
+        (self.serving, self.clients())
     }
 }

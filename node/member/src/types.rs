@@ -357,7 +357,11 @@ pub struct Resources {
     pub smallest: Option<(u64, ResourceReport)>,
     /// The members whose disks are stalled, which may include this one.
     pub stalled: Vec<u64>,
-    /// Whether this member's disk has been stalled for so long that it is [`Serving::Out`].
+    /// Whether the other voters are a quorum with free space, so that writes do not need this disk.
+    pub others_have_space: bool,
+    /// Whether only this member lacks space, which makes it [`Serving::Out`].
+    pub is_full: bool,
+    /// Whether this member is [`Serving::Out`] because its stalled or full disk cannot keep up.
     pub sheds_clients: bool,
     /// Whether this member must wait for the leader's permission before it rewrites segments.
     pub awaits_turn: bool,

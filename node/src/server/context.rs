@@ -3,10 +3,9 @@
 use crate::config::{NodeConfig, Tracing};
 use crate::server::conn::connection_limit::connections_max;
 use crate::server::grpc::methods::Methods;
-use crate::server::grpc::refusal::Refused;
 use crate::server::grpc::spans::Spans;
 use crate::server::http::origin::Hosts;
-use crate::service::{Clients, Service, Serving, Status, errors};
+use crate::service::{Call, Clients, Service, Serving, Status, errors};
 use crate::settings::Settings;
 use futures_util::FutureExt;
 use quorate_api::limits::REQUEST_OVERHEAD_BYTES;
@@ -15,7 +14,6 @@ use quorate_member::tls;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -86,9 +84,6 @@ pub struct Context {
     pub settings: Arc<Settings>,
     pub spans: Option<Spans>,
     pub shutdown: CancellationToken,
-    pub refused: Refused,
-    /// Counts the connections.
-    pub connections: AtomicU64,
 }
 
 impl Context {
@@ -107,39 +102,38 @@ impl Context {
             tls,
             settings: Arc::clone(service.settings()),
             shutdown,
-            refused: Refused::new(),
-            connections: AtomicU64::new(0),
             service,
         }
     }
 
-    /// Returns what the clients of this port should do in a serving state.
-    pub fn clients(&self, serving: Serving) -> Clients {
-        clients(serving, self.config.redirects_clients)
+    /// Returns what the clients of this port should do, given the member's state and its advice.
+    pub const fn clients(&self, (serving, clients): (Serving, Clients)) -> Clients {
+        match serving {
+            Serving::Starting | Serving::Behind | Serving::CutOff
+                if !self.config.redirects_clients =>
+            {
+                Clients::Stay
+            }
+            _ => clients,
+        }
     }
 
-    /// Waits until the present clients should move to another member, because the server stops or
-    /// the serving state changes. Returns the error for their streams.
-    pub fn dismissal(&self) -> impl Future<Output = Status> + Send + use<> {
-        let shutdown = self.shutdown.clone();
-        let service = Arc::clone(&self.service);
-        let redirects = self.config.redirects_clients;
-        let mut states = service.watch_serving();
-        let changed = async move {
-            while states.changed().await.is_ok() {
-                let member = service.member();
-                if clients(member.serving, redirects) != Clients::Stay
-                    && let Some(why) = service.why_not_serving(&member)
-                {
-                    return why;
-                }
+    /// Admits a stream that has no end of its own. The future yields the error that ends it.
+    pub async fn open_stream(
+        &self,
+        call: Call<'_>,
+    ) -> Result<impl Future<Output = Status> + Send + use<>, Status> {
+        call.await_start().await?;
+        let ended = call.open_stream(self.config.redirects_clients)?;
+        let stopped = self.stopped();
+
+        Ok(async move {
+            tokio::select! {
+                biased;
+                why = stopped => why,
+                why = ended => why,
             }
-            errors::STOPPED
-        };
-        async move {
-            let dismissed = shutdown.run_until_cancelled(changed).await;
-            dismissed.unwrap_or(errors::STOPPED)
-        }
+        })
     }
 
     /// Waits until the server stops. Returns the error for streams that need no other member.
@@ -150,12 +144,5 @@ impl Context {
 
     pub fn receive_bytes_max(&self) -> usize {
         self.config.max_request_bytes + REQUEST_OVERHEAD_BYTES
-    }
-}
-
-const fn clients(serving: Serving, redirects: bool) -> Clients {
-    match serving {
-        Serving::Starting | Serving::Behind | Serving::CutOff if !redirects => Clients::Stay,
-        _ => serving.clients(),
     }
 }

@@ -126,6 +126,11 @@ impl Call<'_> {
         password: String,
     ) -> Result<(Revision, String), Status> {
         let _meter = self.client.meter_login(user);
+        let token = self.log_in(user, password).await;
+        token.map_err(|error| self.resumable(error))
+    }
+
+    async fn log_in(self, user: &str, password: String) -> Result<(Revision, String), Status> {
         let _room = self.enter(Request::Authenticate).await?;
         let reader = self.client.fresh_reader(Request::Authenticate).await?;
         // An activation changes the users before the keyspace, so read them in the other order.

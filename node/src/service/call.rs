@@ -11,7 +11,6 @@ use super::overload::{Admission, Shares};
 use super::reserve::Ledger;
 use super::response::{Lists, PIECE_BYTES};
 use super::samples::Points;
-use super::serving::{Movable, Usage};
 use super::timers::Timers;
 use super::watch::hub::Hub;
 use super::write_window::WriteWindow;
@@ -242,7 +241,7 @@ impl Service {
             tenant: Arc::default(),
             dismissal: Arc::default(),
             is_metered: true,
-            usage: None,
+            needs_quorum: None,
         }
     }
 
@@ -372,8 +371,8 @@ pub struct Client {
     pub(super) dismissal: Arc<CancellationToken>,
     /// False for the internal steps of a request that has already passed the rate limit.
     pub(super) is_metered: bool,
-    /// The calls of a connection to the client port. Other clients cannot move to another member.
-    pub(super) usage: Option<Arc<Usage>>,
+    /// Canceled by the first call that needs a quorum. Only a client of the client port has it.
+    pub(super) needs_quorum: Option<Arc<CancellationToken>>,
 }
 
 impl Client {
@@ -399,7 +398,7 @@ impl Client {
             unsent: Arc::clone(&unlimited),
             watching: unlimited,
             is_metered: false,
-            usage: None,
+            needs_quorum: None,
             ..self.clone()
         }
     }
@@ -419,7 +418,6 @@ impl Client {
             client: self,
             terms,
             lists: None,
-            movable: None,
         }
     }
 
@@ -494,6 +492,4 @@ pub struct Call<'a> {
     pub(super) terms: Terms,
     /// Where a large response stores the key-value lists still to be read. See [`Call::in_pieces`].
     pub(super) lists: Option<&'a OnceLock<Lists>>,
-    /// Set if the client can repeat the call on another member. See [`Call::movable`].
-    pub(super) movable: Option<&'a Movable>,
 }

@@ -7,7 +7,6 @@
 use super::budget::Held;
 use super::call::{Call, Client, Service, Terms};
 use super::errors::{self, Code, Status};
-use super::permissions::ServedBy;
 use super::watch::stream::WatchStream;
 use super::watch::types::{Watch, WatchPayload};
 use bytes::Bytes;
@@ -158,7 +157,6 @@ impl Call<'_> {
         lease: LeaseId,
         value: Bytes,
     ) -> Result<(Revision, Claim), Status> {
-        self.check_stays(ServedBy::Voters, false)?;
         let _held = self.client.admit_stream(false)?;
         let lease = if lease == LeaseId(0) {
             self.grant(lease, DEFAULT_TTL).await?.1

@@ -283,6 +283,12 @@ pub const DISK_STALLED: Status = Status::fixed(
     "quorate: this member's disk is stalled; use another endpoint",
 );
 
+/// Only this member's volume lacks space.
+pub const VOLUME_FULL: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: this member's volume is nearly full; use another endpoint, and free up or add space",
+);
+
 /// The member lags behind a quorum.
 pub const BEHIND: Status = Status::fixed(
     Code::Unavailable,

@@ -1,6 +1,6 @@
 //! etcd's Lease service. Any member serves it. `node/member/src/core/leases.rs` tracks expiry.
 
-use super::call::Call;
+use super::call::{Call, Service};
 use super::errors::{self, Status};
 use super::keyspace::Cost;
 use super::kv::{mismatch, propose, propose_charged};
@@ -8,8 +8,10 @@ use super::permissions::Request;
 use super::response::reserve;
 use super::timers::{Phase, Stopwatch, Timed};
 use bytes::Bytes;
-use quorate_kv::{Interval, LeaseId, LeaseOp, Op, Response, Revision, quota};
+use quorate_base::env::within;
+use quorate_kv::{Interval, LeaseId, LeaseOp, Op, Reader, Response, Revision, quota};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The maximum TTL in seconds, as in etcd.
 const TTL_MAX: i64 = 9_000_000_000;
@@ -28,6 +30,13 @@ pub struct TimeToLive {
     pub granted: u64,
     /// The attached keys, if they were requested.
     pub keys: Vec<Bytes>,
+}
+
+impl Service {
+    /// Returns how long a keep-alive waits for this member to apply an entry.
+    fn lag_patience(&self) -> Duration {
+        Duration::from_millis(self.config.election_ms / 4)
+    }
 }
 
 impl Call<'_> {
@@ -72,38 +81,83 @@ impl Call<'_> {
     }
 
     /// Renews a lease. Returns its minimum remaining TTL in seconds, counted from before this call,
-    /// or `None` if it has expired or was revoked.
+    /// or `None` if it has expired or was revoked. It does not wait for a member that lags.
     pub async fn keep_alive(self, id: LeaseId) -> Result<(Revision, Option<u64>), Status> {
-        let entered = self.enter(Request::KeepAlive(id)).await?;
+        let asked = Request::KeepAlive(id);
+        let _room = self.enter(asked).await?;
         let service = &self.client.service;
-        let known = service.handle.reader().and_then(|it| it.lease(id));
-        let known =
-            known.filter(|lease| lease.is_visible_in(entered.scope.keyspace().map(Arc::as_ref)));
-        let renewed = match known {
+
+        // Read the revision first, so that a success never reports a revision after the lease
+        // ended. No reader is kept, because it would hold up the installation of a snapshot.
+        let local = |reader: Arc<Reader>| (reader.revision(), reader.lease(id));
+        let (mut revision, mut lease) = self.client.reader(asked).map(local)?;
+        if lease.is_none() {
+            let barrier = service.handle.read_barrier();
+            let is_current = within(&*service.clock, service.lag_patience(), barrier).await;
+            (revision, lease) = self.client.reader(asked).map(local)?;
+            if is_current.transpose()?.is_some() && lease.is_none() {
+                return Ok((revision, None));
+            }
+        }
+
+        let renewed = match lease {
             Some(lease) if lease.remaining_ms.is_none() => service.handle.ask_lease(id, true).await,
             _ => None,
         };
-        if renewed.is_none() {
-            service.handle.read_barrier().await?;
-        }
-        let reader = self.client.reader(Request::KeepAlive(id))?;
-        // Read the revision first, so that a success never reports a revision after the lease
-        // ended.
-        let revision = reader.revision();
-        let lease = reader.lease(id);
-        if lease.is_none() {
-            return Ok((revision, None));
+        let ttl = match renewed {
+            Some(ttl_ms) => Some(ttl_ms / 1000),
+            // This rare path is boxed, because it would enlarge the future of every keep-alive.
+            None => Box::pin(self.renew_through_log(id)).await?,
+        };
+
+        // The caller may have lost its permission in the meantime.
+        let latest = self.client.reader(asked)?.revision();
+        if ttl.is_none() {
+            return Ok((latest, None));
         }
         service.metrics.server.leases_renewed.inc();
-        if let Some(ttl_ms) = renewed {
-            return Ok((revision, Some(ttl_ms / 1000)));
+        Ok((revision, ttl))
+    }
+
+    /// Proposes a renewal, which makes the lease active. If this member is slow to apply that, it
+    /// gets the result from the leader.
+    async fn renew_through_log(self, id: LeaseId) -> Result<Option<u64>, Status> {
+        let service = &self.client.service;
+        let from_leader = async {
+            loop {
+                service.clock.timer(service.lag_patience()).await;
+                if self.may_renew_directly(id)
+                    && let Some(ttl_ms) = service.handle.ask_lease(id, true).await
+                {
+                    return ttl_ms / 1000;
+                }
+            }
+        };
+
+        tokio::select! {
+            biased;
+            applied = propose(self.client, Op::Lease(LeaseOp::Renew(id))) => match applied {
+                Ok((_, Response::Lease { ttl, .. })) => Ok(Some(ttl)),
+                Ok((_, other)) => Err(mismatch(&other)),
+                Err(error) if error == errors::LEASE_NOT_FOUND => Ok(None),
+                Err(error) => Err(error),
+            },
+            ttl = from_leader => Ok(Some(ttl)),
         }
-        // This rare path is boxed, because it would enlarge the future of every keep-alive.
-        match Box::pin(propose(self.client, Op::Lease(LeaseOp::Renew(id)))).await {
-            Ok((_, Response::Lease { ttl, .. })) => Ok((revision, Some(ttl))),
-            Ok((_, other)) => Err(mismatch(&other)),
-            Err(error) if error == errors::LEASE_NOT_FOUND => Ok((revision, None)),
-            Err(error) => Err(error),
+    }
+
+    /// The leader does not check the caller, so a client of a keyspace must be known to own the
+    /// lease.
+    fn may_renew_directly(self, id: LeaseId) -> bool {
+        let Ok(reader) = self.client.service.reader() else {
+            return false;
+        };
+        match self.client.authorize(&reader, Request::KeepAlive(id)) {
+            Ok(None) => true,
+            Ok(Some(own)) => reader
+                .lease(id)
+                .is_some_and(|it| it.is_visible_in(Some(&own))),
+            Err(_) => false,
         }
     }
 

@@ -93,7 +93,7 @@ impl Standing {
         } else if self.stored.is_none() {
             errors.push(errors::STATE_NOT_OPEN.message.into_owned());
         } else if self.member.serving != Serving::NoQuorum || self.member.leader != 0 {
-            let obstacle = serving::obstacle(self.member.serving);
+            let obstacle = serving::obstacle(&self.member);
             errors.extend(obstacle.map(|why| why.message.into_owned()));
         }
         for Alarm { kind, member } in &self.alarms {

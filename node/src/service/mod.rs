@@ -72,7 +72,6 @@ pub(crate) use metrics::Open;
 pub(crate) use overload::{Headroom, Pressure, Shares};
 pub use range_stream::Pages;
 pub use response::{List, Lists, Piece};
-pub use serving::Movable;
 pub use space::Shortage;
 pub use timers::SlowRequest;
 pub use watch::stream::WatchStream;

@@ -9,12 +9,8 @@ use quorate_kv::keyspace::Keyspace;
 use quorate_kv::{
     Access, DeleteRange, Identity, Interval, LeaseId, Put, RangeRequest, Reader, Revision, Txn,
 };
-use quorate_member::{Phase, Serving};
+use quorate_member::Phase;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// A stream that requires a leader ends after this many election timeouts without one, as in etcd.
-const LEADERLESS_STREAM_ELECTIONS: u64 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ServedBy {
@@ -197,14 +193,14 @@ impl<'a> Request<'a> {
     }
 
     /// Returns whether this is a plain request of the KV service.
-    fn is_kv(self) -> bool {
+    pub(super) fn is_kv(self) -> bool {
         matches!(
             self,
             Self::Range(_) | Self::Put(_) | Self::DeleteRange(_) | Self::Txn(_)
         )
     }
 
-    fn served_by(self) -> ServedBy {
+    pub(super) fn served_by(self) -> ServedBy {
         match self {
             Self::Status | Self::Overview => ServedBy::Nodes,
             Self::Snapshot => ServedBy::Members,
@@ -334,7 +330,7 @@ impl<'a> Call<'a> {
     pub(super) async fn enter(self, asked: Request<'_>) -> Result<Entered<'a>, Status> {
         let _meter = self.client.meter(asked);
         let served_by = asked.served_by();
-        self.check_stays(served_by, asked.is_kv())?;
+        self.check_placement(asked)?;
         let service = &self.client.service;
         // A learner rejects most calls whether or not it has caught up, so they need not wait.
         let is_futile = served_by == ServedBy::Voters
@@ -367,13 +363,7 @@ impl<'a> Call<'a> {
 
     /// Waits until a stream can be opened. It need not wait for an election, which it outlasts.
     pub(crate) async fn await_start(self) -> Result<(), Status> {
-        self.await_member(false).await?;
-        let service = &self.client.service;
-        if self.terms.needs_leader && service.serving() == Serving::CutOff {
-            // It may replace a stream that was sent away, and that would have lasted this long.
-            service.failed_over(LEADERLESS_STREAM_ELECTIONS).await;
-        }
-        Ok(())
+        self.await_member(false).await
     }
 
     /// Waits while the member starts.
@@ -417,30 +407,5 @@ impl<'a> Call<'a> {
             return Err(errors::NO_LEADER);
         }
         self.client.admit_request(self.terms.bytes, is_urgent)
-    }
-
-    /// Admits a stream. Returns a future that ends it if it requires a leader and has none.
-    pub fn open_stream(self) -> Result<impl Future<Output = Status> + Send + use<>, Status> {
-        self.enter_stream()?;
-        let service = Arc::clone(&self.client.service);
-        let needs_leader = self.terms.needs_leader;
-        Ok(async move {
-            if !needs_leader {
-                return std::future::pending().await;
-            }
-            let mut leaderless = 0;
-            while leaderless < LEADERLESS_STREAM_ELECTIONS {
-                service
-                    .clock
-                    .timer(Duration::from_millis(service.config.election_ms))
-                    .await;
-                leaderless = if service.member().leader == 0 {
-                    leaderless + 1
-                } else {
-                    0
-                };
-            }
-            errors::NO_LEADER
-        })
     }
 }

@@ -1,18 +1,25 @@
-//! Explains the member's serving state, and decides which calls belong on another member.
+//! Explains the member's serving state, and decides when clients and streams must leave.
 //!
-//! A client repeats a call that is *sent away*, so only a call that had no effect may be.
+//! No call is refused for that state. A stream that does not require a leader ends only when the
+//! member departs, because many clients cannot resume one.
 
 use super::call::{Call, Client, Service};
-use super::errors::{self, Status};
-use super::permissions::ServedBy;
+use super::errors::{self, Code, Status};
+use super::permissions::{Request, ServedBy};
 use quorate_member::{Clients, MemberStatus, Phase, Serving};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+/// A stream that requires a leader ends after this many election timeouts without one, as in etcd.
+const LEADERLESS_STREAM_ELECTIONS: u64 = 3;
+/// A stream ends this long after its connection was told to close, so that it resumes on another.
+const GOAWAY_LEAD: Duration = Duration::from_millis(100);
 
 /// Returns why a member in the phase `Joined` does not serve, or `None` if it does.
-pub(super) fn obstacle(serving: Serving) -> Option<Status> {
-    match serving {
+pub(super) fn obstacle(member: &MemberStatus) -> Option<Status> {
+    match member.serving {
         Serving::Serving => None,
         Serving::Starting => Some(errors::CATCHING_UP),
         Serving::Behind => Some(errors::BEHIND),
@@ -20,6 +27,7 @@ pub(super) fn obstacle(serving: Serving) -> Option<Status> {
         Serving::Stalled => Some(errors::STALLED),
         Serving::CutOff => Some(errors::CUT_OFF),
         Serving::Leaving => Some(errors::BEING_REMOVED),
+        Serving::Out if member.resources.is_full => Some(errors::VOLUME_FULL),
         Serving::DiskStalled | Serving::Out => Some(errors::DISK_STALLED),
     }
 }
@@ -30,8 +38,8 @@ impl Service {
         self.handle.serving()
     }
 
-    /// Returns a receiver that is notified when [`Service::serving`] changes.
-    pub(crate) fn watch_serving(&self) -> watch::Receiver<Serving> {
+    /// Returns a receiver of the serving state, and of what the clients should do.
+    pub(crate) fn watch_serving(&self) -> watch::Receiver<(Serving, Clients)> {
         self.handle.watch_serving()
     }
 
@@ -40,45 +48,47 @@ impl Service {
         match member.phase {
             Phase::Joined if self.is_quarantined() => Some(errors::QUARANTINED),
             Phase::Joined if self.lacks_switcher() => Some(errors::SWITCHING),
-            Phase::Joined => obstacle(member.serving),
+            Phase::Joined => obstacle(member),
             _ => Some(self.phase_error(member)),
         }
     }
 
-    /// Returns whether a new call that needs a quorum belongs on another member. A member that is
-    /// about to be removed may be unable to finish it, unlike one that stops.
-    pub(crate) fn sends_calls_away(&self) -> bool {
-        match self.serving() {
-            Serving::Leaving => self.member().phase == Phase::Joined,
-            serving => serving.clients() == Clients::Leave,
-        }
-    }
-
-    /// Waits until this member is leaving or out, and returns the reason.
+    /// Waits until this member can no longer serve its clients, and returns the reason.
     pub(super) async fn departs(&self) -> Status {
         let mut states = self.watch_serving();
-        let departs = |state: &Serving| matches!(state, Serving::Leaving | Serving::Out);
+        let departs = |(serving, clients): &(Serving, Clients)| {
+            *clients == Clients::Leave && *serving != Serving::Starting
+        };
         drop(states.wait_for(departs).await);
+
         self.why_not_serving(&self.member())
             .unwrap_or(errors::STOPPED)
     }
-}
 
-/// The kinds of calls that a connection to the client port has made.
-#[derive(Default)]
-pub(crate) struct Usage(AtomicU8);
+    /// Returns how much longer a stream that requires a leader may last if none appears.
+    fn leaderless_patience(&self) -> Duration {
+        let patience_ms = LEADERLESS_STREAM_ELECTIONS * self.config.election_ms;
+        let leaderless_ms = self.handle.leaderless_ms().unwrap_or(0);
+        Duration::from_millis(patience_ms.saturating_sub(leaderless_ms))
+    }
 
-impl Usage {
-    const LOCAL_READS: u8 = 1;
-    const QUORUM: u8 = 2;
+    async fn stays_leaderless(&self) -> Status {
+        while !self.leaderless_patience().is_zero() {
+            self.clock.timer(self.leaderless_patience()).await;
+        }
+        errors::NO_LEADER
+    }
 
-    fn note(&self, served_by: ServedBy) {
-        let kind = match served_by {
-            ServedBy::Nodes => return,
-            ServedBy::Members => Self::LOCAL_READS,
-            ServedBy::Voters => Self::QUORUM,
-        };
-        self.0.fetch_max(kind, Ordering::Relaxed);
+    async fn is_cut_off(&self) -> Status {
+        let mut states = self.watch_serving();
+        loop {
+            let is_cut_off = |(serving, _): &(Serving, Clients)| *serving == Serving::CutOff;
+            drop(states.wait_for(is_cut_off).await);
+            self.clock.timer(GOAWAY_LEAD).await;
+            if self.serving() == Serving::CutOff {
+                return errors::CUT_OFF;
+            }
+        }
     }
 }
 
@@ -86,96 +96,75 @@ impl Client {
     /// Returns this client as one of the client port, which could use another member.
     pub(crate) fn remote(self) -> Self {
         Self {
-            usage: Some(Arc::default()),
+            needs_quorum: Some(Arc::default()),
             ..self
         }
     }
 
-    /// Returns whether this client has made local reads, and no call that needs a quorum.
-    pub(crate) fn only_reads_locally(&self) -> bool {
-        let usage = self.usage.as_ref();
-        usage.is_some_and(|usage| usage.0.load(Ordering::Relaxed) == Usage::LOCAL_READS)
+    /// Returns a token that is canceled by this client's first call that needs a quorum.
+    pub(crate) fn quorum_use(&self) -> CancellationToken {
+        self.needs_quorum.as_deref().cloned().unwrap_or_default()
+    }
+
+    fn note_quorum_use(&self) {
+        self.needs_quorum.iter().for_each(|token| token.cancel());
     }
 }
 
-/// Tracks whether a call can still be sent away. See [`Call::movable`].
-#[derive(Default)]
-pub struct Movable(AtomicU8);
-
-impl Movable {
-    const NEW: u8 = 0;
-    /// The call has begun one read or one write, and nothing else.
-    const ONE_STEP: u8 = 1;
-    /// The call may have had an effect, whatever its error is.
-    const BOUND: u8 = 2;
-    const SENT_AWAY: u8 = 3;
-
-    /// Returns whether a call that has failed with `error` should be repeated on another member.
-    pub fn is_sent_away(&self, service: &Service, error: &Status) -> bool {
-        match self.0.load(Ordering::Relaxed) {
-            Self::SENT_AWAY => true,
-            // With this error, the request has waited for a leader and was never proposed.
-            Self::ONE_STEP => *error == errors::NO_LEADER && service.sends_calls_away(),
-            _ => false,
-        }
-    }
-}
-
-impl<'a> Call<'a> {
-    /// Returns this call for a client that repeats it on another member if it is sent away.
-    #[must_use]
-    pub fn movable(self, movable: &'a Movable) -> Self {
-        Self {
-            movable: Some(movable),
-            ..self
-        }
-    }
-
-    /// Sends a stream away if it is movable, and belongs on another member.
-    pub(crate) fn check_stream_stays(self, is_local: bool) -> Result<(), Status> {
-        let served_by = match is_local {
-            true => ServedBy::Members,
-            false => ServedBy::Voters,
-        };
-        self.check_stays(served_by, false)
-    }
-
-    /// Sends a movable call away if it belongs on another member. Every step of a call passes here,
-    /// and only the first one can be sent away. `is_one_step` marks a single read or write.
-    pub(super) fn check_stays(self, served_by: ServedBy, is_one_step: bool) -> Result<(), Status> {
-        let service = &self.client.service;
-        let usage = self.client.usage.as_ref();
-        usage.inspect(|usage| usage.note(served_by));
-        let Some(Movable(progress)) = self.movable else {
-            // With this error, a load balancer can repeat the request on another member.
-            let needs_disk = usage.is_some() && is_one_step && served_by == ServedBy::Voters;
-            let is_stalled = needs_disk
-                && service.serving() == Serving::Out
-                && service.member().phase == Phase::Joined;
-            return if is_stalled {
-                Err(errors::DISK_STALLED)
-            } else {
-                Ok(())
-            };
-        };
-        let is_first = progress.swap(Movable::BOUND, Ordering::Relaxed) == Movable::NEW;
-        if !is_first {
+impl Call<'_> {
+    /// Records that the client needs a quorum. Fails if the member's disk could not serve the call.
+    pub(super) fn check_placement(self, asked: Request<'_>) -> Result<(), Status> {
+        if self.client.needs_quorum.is_none() || asked.served_by() != ServedBy::Voters {
             return Ok(());
         }
-        let serving = service.serving();
-        let stays = match served_by {
-            ServedBy::Nodes => true,
-            ServedBy::Members if serving == Serving::CutOff => service.handle.reader().is_some(),
-            ServedBy::Members => serving.clients() != Clients::Leave,
-            ServedBy::Voters => !service.sends_calls_away(),
-        };
-        if !stays && let Some(why) = service.why_not_serving(&service.member()) {
-            progress.store(Movable::SENT_AWAY, Ordering::Relaxed);
-            return Err(why);
-        }
-        if is_one_step {
-            progress.store(Movable::ONE_STEP, Ordering::Relaxed);
+        self.client.note_quorum_use();
+
+        // With this error, a load balancer can repeat the request on another member.
+        let service = &self.client.service;
+        if asked.is_kv() && service.serving() == Serving::Out {
+            let member = service.member();
+            if member.phase == Phase::Joined && member.resources.sheds_clients {
+                return obstacle(&member).map_or(Ok(()), Err);
+            }
         }
         Ok(())
+    }
+
+    /// Admits a stream. Returns a future that yields the error with which it must end. If
+    /// `may_move`, a stream that requires a leader also ends when the member is cut off.
+    pub fn open_stream(
+        self,
+        may_move: bool,
+    ) -> Result<impl Future<Output = Status> + Send + use<>, Status> {
+        let needs_leader = self.terms.needs_leader;
+        if needs_leader {
+            self.client.note_quorum_use();
+        }
+        self.enter_stream().map_err(|error| self.resumable(error))?;
+
+        let service = Arc::clone(&self.client.service);
+        Ok(async move {
+            tokio::select! {
+                biased;
+                why = service.departs() => why,
+                why = service.is_cut_off(), if needs_leader && may_move => why,
+                why = service.stays_leaderless(), if needs_leader => why,
+            }
+        })
+    }
+
+    /// Extends the text of an error that would make etcd's Go client give up its watches. It does
+    /// so if a stream, or the login before it, fails with a text that it knows.
+    pub(super) fn resumable(self, mut error: Status) -> Status {
+        let service = &self.client.service;
+        // The stream may replace one that was sent away, and that would have lasted longer on etcd.
+        let is_early =
+            service.serving() == Serving::CutOff && !service.leaderless_patience().is_zero();
+        let is_known = error.code == Code::Unavailable && error.message.starts_with("etcdserver:");
+
+        if is_known && (is_early || !self.terms.needs_leader) {
+            error.message = format!("{}; try again", error.message).into();
+        }
+        error
     }
 }

@@ -119,8 +119,8 @@ impl Service {
         used_bytes > self.memory_limit().state_bytes / 8 * 7
     }
 
-    /// Returns why writes are rejected. A shortage lasts until the smallest rejected write would
-    /// fit.
+    /// Returns the resource that has run out. A shortage lasts until the smallest rejected write
+    /// would fit. A full volume counts even if the other members have space for the writes.
     pub(super) fn shortage(&self) -> Option<Shortage> {
         let refused_bytes = self.refused_bytes.load(Ordering::Relaxed);
         let smallest = if refused_bytes == u64::MAX {
@@ -132,20 +132,15 @@ impl Service {
         if shortage.is_none() {
             self.refused_bytes.store(u64::MAX, Ordering::Relaxed);
         }
-        shortage
+        shortage.or_else(|| self.disk_shortage())
     }
 
     pub(super) fn shortage_for(&self, cost_bytes: u64) -> Option<Shortage> {
         if cost_bytes == 0 {
             return None;
         }
-        let volume = self.handle.volume();
-        if volume.is_short() {
-            let space = volume.space();
-            return Some(Shortage::Disk {
-                free_bytes: space.free_bytes,
-                total_bytes: space.total_bytes,
-            });
+        if self.handle.lacks_space() {
+            return self.disk_shortage();
         }
         self.memory_shortage().or_else(|| {
             let quota_bytes = self.settings.quota_backend_bytes()?;
@@ -156,6 +151,15 @@ impl Service {
                 in_use_bytes,
                 quota_bytes,
             })
+        })
+    }
+
+    fn disk_shortage(&self) -> Option<Shortage> {
+        let volume = self.handle.volume();
+        let space = volume.space();
+        volume.is_short().then_some(Shortage::Disk {
+            free_bytes: space.free_bytes,
+            total_bytes: space.total_bytes,
         })
     }
 

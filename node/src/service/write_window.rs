@@ -9,7 +9,7 @@ use super::call::{Client, Service};
 use super::errors::{self, Status};
 use super::space::growth_bytes_max;
 use quorate_kv::{Op, memory, quota};
-use quorate_member::{Limits, Serving};
+use quorate_member::Limits;
 
 /// The smallest window. It holds a few of Kubernetes' largest objects, or a few full batches.
 const BYTES_MIN: usize = 2 << 20;
@@ -110,16 +110,7 @@ impl Client {
     /// Waits until `op` may be proposed.
     pub(super) async fn enter_window(&self, op: &Op) -> Result<(Held, Proposed), Status> {
         let service = &self.service;
-        let cut_off = async {
-            let mut states = service.watch_serving();
-            drop(Box::pin(states.wait_for(|state| *state == Serving::CutOff)).await);
-        };
-        let held = tokio::select! {
-            biased;
-            held = self.shares.writes.wait(amount(op, service.limits())) => held,
-            // With this error, the client can repeat the write on another member.
-            () = cut_off => return Err(errors::NO_LEADER),
-        };
+        let held = self.shares.writes.wait(amount(op, service.limits())).await;
         let proposed = Proposed {
             at_ns: service.clock.monotonic_ns(),
             in_flight_bytes: service.admission.writes.held(),

@@ -41,7 +41,18 @@ pub(super) fn shortage(facts: &Facts, inputs: &Inputs) -> Option<String> {
     });
     let said: Vec<String> = said.collect();
     let said = said.join(". Also, ");
-    (!said.is_empty()).then(|| format!("Writes that add data are rejected: {said}."))
+
+    // A member whose volume alone is full stops serving, and the others take the writes.
+    let mut nodes = inputs.observed.nodes.values().filter_map(|it| it.known());
+    let rejects_writes = nodes.any(|node| match node.shortage {
+        Some(Shortage::Disk { .. }) => node.not_serving.is_none(),
+        other => other.is_some(),
+    });
+    let effect = match rejects_writes {
+        true => "Writes that add data are rejected",
+        false => "A member is out of service",
+    };
+    (!said.is_empty()).then(|| format!("{effect}: {said}."))
 }
 
 /// Names the pods whose disks are stalled.

@@ -2,7 +2,8 @@
 //!
 //! The other members make writes durable, so a member with a stalled disk keeps serving from
 //! memory. It gives up one duty at a time: first leadership, then its clients, and finally its
-//! process. `docs/internals/slow-disks.md` gives the reasons.
+//! process. A full disk is treated in the same way, except that the process stays.
+//! `docs/internals/slow-disks.md` gives the reasons.
 
 use quorate_raft::{LogIndex, Persist, PersistId};
 use std::collections::VecDeque;
@@ -108,6 +109,10 @@ pub struct Observation {
     pub percent_full: usize,
     /// The disk latency of the fastest quorum without this member, if such a quorum exists.
     pub others_wait_ms: Option<u64>,
+    /// The volume lacks space, and the other voters are a quorum that has some.
+    pub is_only_full_one: bool,
+    /// The member does not apply what the others have committed.
+    pub is_behind: bool,
 }
 
 /// What a member must do about its slow disk, given an [`Observation`].
@@ -115,6 +120,8 @@ pub struct Observation {
 pub struct Decision {
     /// The disk is stalled, and the other voters are a quorum with healthy disks.
     pub is_dispensable: bool,
+    /// The volume lacks space, and the other voters are a quorum that has some.
+    pub is_full: bool,
     pub hands_over: bool,
     pub sheds_clients: bool,
     pub exits: bool,
@@ -123,6 +130,7 @@ pub struct Decision {
 #[derive(Default)]
 pub struct Policy {
     slow_since_ms: Option<u64>,
+    full_since_ms: Option<u64>,
     sheds_clients: bool,
 }
 
@@ -148,10 +156,17 @@ impl Policy {
         self.sheds_clients =
             is_dispensable && (self.sheds_clients || seen.percent_full >= 75 || has_hung(2));
         let is_due = seen.percent_full >= 50 || slow_ms >= SLOW_LEADER_ELECTIONS * election_ms;
+
+        // Volumes of one size fill up together, so wait for the peers' next reports here too.
+        self.full_since_ms = (seen.is_only_full_one).then(|| self.full_since_ms.unwrap_or(now_ms));
+        let is_full = (self.full_since_ms).is_some_and(|since_ms| now_ms >= since_ms + election_ms);
+        let is_stuck = is_full && (seen.percent_full >= 75 || seen.is_behind);
+
         Decision {
             is_dispensable,
+            is_full,
             hands_over: is_slow && is_due || self.sheds_clients,
-            sheds_clients: self.sheds_clients,
+            sheds_clients: self.sheds_clients || is_stuck,
             exits: has_hung(1),
         }
     }
@@ -171,6 +186,7 @@ mod tests {
                 hung_ms: 1000 * second,
                 percent_full: percent_per_s * second as usize,
                 others_wait_ms: others(1000 * second),
+                ..Observation::default()
             };
             let made = policy.decide(seen, 1000, 60_000, 1000 * second);
             for (first, is_made) in
@@ -200,6 +216,27 @@ mod tests {
     fn leader_keeps_leading_if_its_disk_is_only_briefly_slower_than_peers() {
         let others = |ms: u64| Some(if ms.is_multiple_of(2000) { 0 } else { ms });
         assert_eq!(seconds(10, others), [None, None, Some(60)]);
+    }
+
+    #[test]
+    fn member_with_a_full_volume_serves_until_it_cannot_keep_up() {
+        let mut policy = Policy::default();
+        let mut decide = |now_ms, is_only_full_one, percent_full, is_behind| {
+            let seen = Observation {
+                is_only_full_one,
+                percent_full,
+                is_behind,
+                ..Observation::default()
+            };
+            let made = policy.decide(seen, 1000, 60_000, now_ms);
+            (made.is_full, made.sheds_clients)
+        };
+
+        assert_eq!(decide(0, true, 0, false), (false, false));
+        assert_eq!(decide(1000, true, 74, false), (true, false));
+        assert_eq!(decide(1050, true, 75, false), (true, true));
+        assert_eq!(decide(1100, true, 0, true), (true, true));
+        assert_eq!(decide(1150, false, 100, true), (false, false));
     }
 
     #[test]

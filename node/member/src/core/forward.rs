@@ -179,6 +179,9 @@ impl Core {
             let batch = self
                 .proposals
                 .unsent(PROPOSE_BYTES_MAX, Some(self.time.stamp_ms()));
+            if batch.is_empty() {
+                return;
+            }
             let (counters, mut commands): (Vec<u64>, Vec<Arc<[u8]>>) = batch.into_iter().unzip();
             match self.raft.propose(&mut commands, &mut self.out) {
                 Ok(_) => {
@@ -244,6 +247,9 @@ impl Core {
         }
         while self.proposals.has_unsent() && self.connected.contains_key(&leader.0) {
             let mut commands = self.proposals.unsent(PROPOSE_BYTES_MAX, None);
+            if commands.is_empty() {
+                return;
+            }
             let counters = commands.iter().map(|(counter, _)| *counter);
             self.proposals.mark_sent(counters, term);
             for (counter, _) in &mut commands {

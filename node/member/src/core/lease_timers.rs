@@ -7,8 +7,6 @@
 use quorate_kv::{Lease, LeaseId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An active lease becomes idle after half of its TTL without a keep-alive, or after this long.
-const ACTIVE_MS_MAX: u64 = 60_000;
 /// How often an idle lease's remaining time is written to the log, for members that restart.
 const CHECKPOINT_MS: u64 = 300_000;
 /// Lease deadlines are grouped into intervals of this length. A group expires in ID order, so that
@@ -27,17 +25,12 @@ struct Timer {
 }
 
 impl Timer {
-    fn idle_at_ms(&self) -> u64 {
-        self.ends_ms.saturating_sub(self.ttl_ms) + (self.ttl_ms / 2).min(ACTIVE_MS_MAX)
-    }
-
     fn schedule(&mut self, now_ms: u64) -> u64 {
-        self.due_ms = if self.is_active {
-            self.idle_at_ms()
-        } else {
-            let due_ms = self.ends_ms.min(now_ms + CHECKPOINT_MS);
-            due_ms.next_multiple_of(TOGETHER_MS)
+        let due_ms = match self.is_active {
+            true => self.ends_ms,
+            false => self.ends_ms.min(now_ms + CHECKPOINT_MS),
         };
+        self.due_ms = due_ms.div_ceil(TOGETHER_MS).saturating_mul(TOGETHER_MS);
         self.due_ms
     }
 }
@@ -111,7 +104,7 @@ impl LeaseTimers {
         while self.due.first()?.0 <= now_ms {
             let (_, id) = self.due.pop_first()?;
             let timer = self.timers.get_mut(&id)?;
-            if !timer.is_active || timer.idle_at_ms() <= now_ms {
+            if !timer.is_active || timer.ends_ms <= now_ms {
                 timer.is_proposed = true;
                 return Some((id, timer.ends_ms.saturating_sub(now_ms)));
             }
@@ -153,15 +146,16 @@ mod tests {
     }
 
     #[test]
-    fn regularly_renewed_lease_causes_no_log_writes() {
-        let mut timers = lease_of(9, None);
-        for now_ms in (0..=900_000).step_by(3000) {
+    fn renewed_lease_causes_no_log_writes_until_it_expires() {
+        let mut timers = lease_of(900, None);
+        for now_ms in (0..=8_900_000).step_by(890_000) {
             assert_eq!(timers.pop_due(now_ms), None);
-            assert_eq!(timers.renew(ID, now_ms), Some(9000));
+            assert_eq!(timers.renew(ID, now_ms), Some(900_000));
         }
-        assert_eq!(timers.pop_due(905_001), Some((ID, 4000)));
+        assert_eq!(timers.pop_due(9_800_000), None);
+        assert_eq!(timers.pop_due(9_800_100), Some((ID, 0)));
         assert_eq!(
-            timers.renew(ID, 905_002),
+            timers.renew(ID, 9_800_101),
             None,
             "the log is about to say otherwise"
         );

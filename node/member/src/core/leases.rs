@@ -3,9 +3,10 @@
 //! Renewals bypass the log, and expiries are proposed. A follower forwards its pending lease
 //! requests to the leader in one message.
 //!
-//! A response is valid once a read barrier that started with its request completes in the same
+//! A response is valid once a read round that started with its request is confirmed in the same
 //! term. Any later leader must then have taken over after the client's request arrived, and it
-//! gives each active lease a full TTL from that point.
+//! gives each active lease a full TTL from that point. The leader first applies what it has
+//! committed, so the response does not depend on the state of the member that asks.
 
 use crate::core::Core;
 use crate::core::input::LeaseReply;
@@ -15,8 +16,8 @@ use crate::reply::{Answer, Reply};
 use crate::types::RequestError;
 use quorate_kv::AlarmKind;
 use quorate_kv::{Command, LeaseId, LeaseOp, Op, RequestId};
-use quorate_raft::{EntryId, Term, mark};
-use std::collections::{BTreeMap, BTreeSet};
+use quorate_raft::{EntryId, LogIndex, Term, mark};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The maximum number of leases and keys that one entry expires, unless one lease has more keys.
 /// Only one such entry is in flight at a time, so that client writes can commit between them.
@@ -47,6 +48,17 @@ struct LeaseBatch {
     barrier: Answer<Result<(), RequestError>>,
 }
 
+/// A batch of lease requests that this leader has received from a member, possibly itself.
+struct Inquiry {
+    from: u64,
+    term: Term,
+    call: u64,
+    questions: Vec<LeaseQuestion>,
+    since_ms: u64,
+    /// The commit index at its arrival. An entry up to there may have revoked one of the leases.
+    commit: LogIndex,
+}
+
 #[derive(Default)]
 pub struct Leases {
     /// The lease deadlines, or `None` until they are built from the current state machine.
@@ -60,6 +72,7 @@ pub struct Leases {
     unasked: Vec<(LeaseQuestion, LeaseReply)>,
     gathering: Option<Gathering>,
     asked: BTreeMap<u64, LeaseBatch>,
+    inquiries: VecDeque<Inquiry>,
 }
 
 impl Leases {
@@ -76,7 +89,7 @@ impl Leases {
         }
     }
 
-    /// Sends the responses whose read barrier has completed.
+    /// Sends the responses whose read round is confirmed.
     pub fn settle(&mut self, term: Term) {
         self.asked.retain(|_, asked| {
             let Some(answers) = &asked.answers else {
@@ -152,11 +165,40 @@ impl Core {
         self.leases.timers.as_mut()
     }
 
-    pub(super) fn answer_leases(
+    /// Takes a member's lease requests for the leader of `term`.
+    pub(super) fn take_inquiry(
         &mut self,
+        from: u64,
         term: Term,
+        call: u64,
         questions: Vec<LeaseQuestion>,
-    ) -> Vec<Option<u64>> {
+    ) {
+        self.leases.inquiries.push_back(Inquiry {
+            from,
+            term,
+            call,
+            questions,
+            since_ms: self.time.ms(),
+            commit: self.raft.commit(),
+        });
+        self.answer_inquiries();
+    }
+
+    /// Responds to the lease requests that wait for no entry to be applied.
+    pub(super) fn answer_inquiries(&mut self) {
+        let applied = self.applied().index;
+        let is_due = |inquiry: &mut Inquiry| inquiry.commit <= applied;
+        while let Some(inquiry) = self.leases.inquiries.pop_front_if(is_due) {
+            let call = inquiry.call;
+            let answers = self.answer_leases(inquiry.term, inquiry.questions);
+            match inquiry.from == self.id() {
+                true => self.leases.answered(call, answers),
+                false => self.send(inquiry.from, PeerMessage::LeasesReply { call, answers }),
+            }
+        }
+    }
+
+    fn answer_leases(&mut self, term: Term, questions: Vec<LeaseQuestion>) -> Vec<Option<u64>> {
         let now_ms = self.time.ms();
         let mut timers = self.own_timers(term);
         let answer = |LeaseQuestion { id, renews }| {
@@ -210,27 +252,26 @@ impl Core {
     fn ask_leader(&mut self, leader: u64, questions: Vec<LeaseQuestion>, replies: Vec<LeaseReply>) {
         let term = self.raft.term();
         let (passed, barrier) = Reply::channel();
-        self.reads.add(passed, self.time.ms());
+        self.reads.add_confirmation(passed, self.time.ms());
         let call = self.own.next_counter();
-        let answers = if self.leads() {
-            Some(self.answer_leases(term, questions))
-        } else {
-            let message = PeerMessage::Leases {
-                term,
-                call,
-                questions,
-            };
-            self.send(leader, message);
-            None
-        };
         let asked = LeaseBatch {
             term,
             since_ms: self.time.ms(),
             replies,
-            answers,
+            answers: None,
             barrier,
         };
         self.leases.asked.insert(call, asked);
+
+        if self.leads() {
+            return self.take_inquiry(leader, term, call, questions);
+        }
+        let message = PeerMessage::Leases {
+            term,
+            call,
+            questions,
+        };
+        self.send(leader, message);
     }
 
     pub(super) fn tick_leases(&mut self) {
@@ -239,6 +280,8 @@ impl Core {
         self.leases
             .asked
             .retain(|_, asked| asked.since_ms >= oldest_ms || asked.answers.is_some());
+        self.leases.inquiries.retain(|it| it.since_ms >= oldest_ms);
+
         self.follow_leases();
         self.checkpoint_leases();
     }

@@ -101,7 +101,8 @@ pub const PROMOTE_LAG_MAX: u64 = 1000;
 pub const TICKS_PER_HEARTBEAT: u64 = 2;
 /// A request waits this long, plus two election timeouts, as in etcd.
 const REQUEST_MS_MAX: u64 = 5000;
-/// How many election timeouts a request waits for a leader. This covers an ordinary election.
+/// How many election timeouts a read waits for a leader. This covers an ordinary election. Clients
+/// repeat a failed read, but not a failed write, so a write waits for as long as any request.
 const LEADERLESS_ELECTIONS: u64 = 3;
 
 pub struct CoreConfig {
@@ -452,14 +453,12 @@ impl Core {
         let election_ms = self.config.election_ms;
         let ms_max = REQUEST_MS_MAX + 2 * election_ms;
         let leaderless = self.raft.leader().is_none();
-        let unsent_ms_max = leaderless.then_some(LEADERLESS_ELECTIONS * election_ms);
+        let leaderless_ms_max = leaderless.then_some(LEADERLESS_ELECTIONS * election_ms);
         let timeout = self.timeout_error();
-        let failed = self
-            .proposals
-            .expire(self.time.ms(), ms_max, unsent_ms_max, &timeout);
+        let failed = self.proposals.expire(self.time.ms(), ms_max, &timeout);
         self.counts.proposals_failed += failed as u64;
         self.reads
-            .expire(self.time.ms(), ms_max, unsent_ms_max, &timeout);
+            .expire(self.time.ms(), ms_max, leaderless_ms_max, &timeout);
         self.check_forwarded();
         if self.is_probe_urgent() {
             self.probe();

@@ -87,6 +87,7 @@ impl Core {
     }
 
     pub fn take_effects(&mut self) -> Effects {
+        self.answer_inquiries();
         self.leases.settle(self.raft.term());
         let is_in_burst = self.leads() && self.batching.is_in_burst(self.time.us());
         self.announcing

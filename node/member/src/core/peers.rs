@@ -51,10 +51,7 @@ impl Core {
                 term,
                 call,
                 questions,
-            } => {
-                let answers = self.answer_leases(term, questions);
-                self.send(from, PeerMessage::LeasesReply { call, answers });
-            }
+            } => self.take_inquiry(from, term, call, questions),
             PeerMessage::LeasesReply { call, answers } => self.leases.answered(call, answers),
             PeerMessage::Compare { index, digest } => self.comparison.ask(from, index, digest),
             PeerMessage::Compared { is_equal } => self.compared(from, is_equal),

@@ -5,6 +5,9 @@
 //! later term, and a forwarded proposal specifies its term. So once this member applies an entry of
 //! a newer term, a proposal that was sent in an older term and is not applied yet never will be. It
 //! can be proposed again with no risk of executing twice (N4).
+//!
+//! An unsent proposal is dropped once its caller has left, because it could overwrite what that
+//! caller has written since.
 
 use crate::core::input::ProposeReply;
 use crate::types::RequestError;
@@ -28,6 +31,13 @@ struct Proposal {
     since_ms: u64,
     /// The term in which the proposal was sent, or `None` while it is unsent.
     sent: Option<Term>,
+}
+
+impl Proposal {
+    fn is_abandoned(&self) -> bool {
+        let has_left = matches!(&self.waiter, Waiter::Client(reply) if !reply.is_awaited());
+        has_left && self.sent.is_none()
+    }
 }
 
 #[derive(Default)]
@@ -67,15 +77,20 @@ impl Proposals {
         );
     }
 
-    /// Returns the first unsent commands, up to `bytes_max` but at least one. A leader passes
-    /// `proposed_ms`, in ms since 1970, which is written into each command.
+    /// Returns the first unsent commands, up to `bytes_max` but at least one if any is still wanted.
+    /// A leader passes `proposed_ms`, in ms since 1970, which is written into each command.
     pub fn unsent(&mut self, bytes_max: usize, proposed_ms: Option<u64>) -> Vec<(u64, Arc<[u8]>)> {
         let mut bytes = 0;
         let mut found = Vec::new();
+        let mut abandoned = Vec::new();
         for counter in &self.unsent {
             let Some(proposal) = self.all.get_mut(counter) else {
                 continue;
             };
+            if proposal.is_abandoned() {
+                abandoned.push(*counter);
+                continue;
+            }
             bytes += proposal.command.len();
             if bytes > bytes_max && !found.is_empty() {
                 break;
@@ -84,6 +99,11 @@ impl Proposals {
                 stamp(&mut proposal.command, unix_ms);
             }
             found.push((*counter, Arc::clone(&proposal.command)));
+        }
+
+        for counter in abandoned {
+            mark!("proposal: dropped after its caller has left");
+            self.answer(counter, Err(RequestError::NoLeader));
         }
         found
     }
@@ -168,22 +188,14 @@ impl Proposals {
         }
     }
 
-    /// Fails proposals that are older than `ms_max`, and returns their number. While there is no
-    /// leader, unsent proposals already fail after `unsent_ms_max`.
-    pub fn expire(
-        &mut self,
-        now_ms: u64,
-        ms_max: u64,
-        unsent_ms_max: Option<u64>,
-        timeout: &RequestError,
-    ) -> usize {
-        let unsent_ms_max = unsent_ms_max.map_or(ms_max, |limit| limit.min(ms_max));
+    /// Fails the proposals that are abandoned or older than `ms_max`, and returns their number.
+    pub fn expire(&mut self, now_ms: u64, ms_max: u64, timeout: &RequestError) -> usize {
         let error = |proposal: &Proposal| {
-            let (limit, error) = match proposal.sent {
-                Some(_) => (ms_max, timeout),
-                None => (unsent_ms_max, &RequestError::NoLeader),
-            };
-            (proposal.since_ms + limit <= now_ms).then(|| error.clone())
+            let is_over = proposal.since_ms + ms_max <= now_ms || proposal.is_abandoned();
+            is_over.then(|| match proposal.sent {
+                Some(_) => timeout.clone(),
+                None => RequestError::NoLeader,
+            })
         };
         // Scan all proposals, because their sequence numbers are not ordered by age: this node's
         // internal proposals always have the highest ones.
@@ -368,16 +380,35 @@ mod tests {
         let mut unsent = proposal(&mut proposals, 2, 0);
         let mut young = proposal(&mut proposals, 3, 90);
         proposals.mark_sent([1].into_iter(), Term(1));
-        let expired = proposals.expire(100, 100, None, &RequestError::Timeout);
+        let expired = proposals.expire(100, 100, &RequestError::Timeout);
         assert_eq!(expired, 2);
         assert_eq!(sent.try_recv().unwrap(), Err(RequestError::Timeout));
         assert_eq!(unsent.try_recv().unwrap(), Err(RequestError::NoLeader));
         assert!(young.try_recv().is_err());
-        assert_eq!(
-            proposals.expire(100, 100, Some(10), &RequestError::Timeout),
-            1
-        );
-        assert_eq!(young.try_recv().unwrap(), Err(RequestError::NoLeader));
+    }
+
+    #[test]
+    fn lost_proposal_is_not_repeated_after_its_caller_has_left() {
+        let mut proposals = Proposals::default();
+        let left = [1, 2].map(|counter| proposal(&mut proposals, counter, 0));
+        let _waits = proposal(&mut proposals, 3, 0);
+        proposals.mark_sent(1..=3, Term(1));
+        drop(left);
+
+        proposals.mark_unsent([1], Term(1));
+        proposals.term_applied(Term(2));
+        assert_eq!(counters(&mut proposals), [3]);
+        assert_eq!(proposals.len(), 1);
+    }
+
+    #[test]
+    fn abandoned_proposal_expires_early_unless_it_may_still_be_applied() {
+        let mut proposals = Proposals::default();
+        drop([1, 2].map(|counter| proposal(&mut proposals, counter, 0)));
+        proposals.mark_sent([1].into_iter(), Term(1));
+
+        assert_eq!(proposals.expire(1, 100, &RequestError::Timeout), 1);
+        assert!(proposals.contains(1), "it keeps its place in the window");
     }
 
     #[test]
@@ -386,7 +417,7 @@ mod tests {
         let mut own = proposal(&mut proposals, u64::MAX, 0);
         let mut client = proposal(&mut proposals, 1, 90);
         proposals.mark_sent([1, u64::MAX].into_iter(), Term(1));
-        let expired = proposals.expire(100, 100, None, &RequestError::Timeout);
+        let expired = proposals.expire(100, 100, &RequestError::Timeout);
         assert_eq!(expired, 1);
         assert_eq!(own.try_recv().unwrap(), Err(RequestError::Timeout));
         assert!(client.try_recv().is_err());

@@ -22,6 +22,8 @@ const PROBES_MAX: usize = 64;
 struct WaitingRead {
     reply: ReadReply,
     since_ms: u64,
+    /// False if the read needs only the confirmation of the leader.
+    needs_state: bool,
 }
 
 struct Round {
@@ -61,11 +63,21 @@ impl Reads {
     }
 
     pub fn add(&mut self, reply: ReadReply, now_ms: u64) {
+        self.push(reply, now_ms, true);
+    }
+
+    /// Like [`Reads::add`], but completes when the round is confirmed, even if this member lags.
+    pub fn add_confirmation(&mut self, reply: ReadReply, now_ms: u64) {
+        self.push(reply, now_ms, false);
+    }
+
+    fn push(&mut self, reply: ReadReply, now_ms: u64, needs_state: bool) {
         self.len += 1;
         self.unconfirmed_since_ms.get_or_insert(now_ms);
         self.waiting.push(WaitingRead {
             reply,
             since_ms: now_ms,
+            needs_state,
         });
     }
 
@@ -138,11 +150,15 @@ impl Reads {
     }
 
     pub fn confirm(&mut self, round: ReadId, floor: LogIndex, applied: LogIndex, now_ms: u64) {
-        let Some(round) = self.rounds.remove(&round) else {
+        let Some(mut round) = self.rounds.remove(&round) else {
             return;
         };
         self.has_been_confirmed = true;
         self.unconfirmed_since_ms = None;
+
+        let complete = round.reads.extract_if(.., |read| !read.needs_state);
+        self.finish(complete.collect(), &Ok(()));
+
         if floor <= applied {
             self.pass(round, now_ms);
         } else if let Some(earlier) = self.confirmed.get_mut(&floor) {

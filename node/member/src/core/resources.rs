@@ -3,10 +3,10 @@
 
 use crate::Limits;
 use crate::core::Core;
-use crate::core::disk_health::{Observation, Policy, Waits, is_stalled};
+use crate::core::disk_health::{Decision, Observation, Policy, Waits, is_stalled};
 use crate::peer::{PeerMessage, ResourceReport};
 use crate::types::Resources;
-use quorate_raft::{MemberId, mark};
+use quorate_raft::{MemberId, mark, quorum};
 use std::collections::BTreeMap;
 
 /// How long a member's permission to rewrite its segments lasts, in election timeouts.
@@ -132,7 +132,8 @@ impl Core {
         };
         let before = self.report_of(self.id()).unwrap_or_default();
         self.hear_resources(self.id(), report);
-        if (before.wants_turn, before.rewriter) != (report.wants_turn, report.rewriter) {
+        let urgent = |it: ResourceReport| (it.wants_turn, it.rewriter, it.is_disk_short);
+        if urgent(before) != urgent(report) {
             self.share_resources();
         }
         let seen = Observation {
@@ -145,6 +146,8 @@ impl Core {
                 100 * buffered / limits.log_bytes
             },
             others_wait_ms: self.others_wait_ms(),
+            is_only_full_one: is_short && self.others_have_space(),
+            is_behind: self.is_behind(),
         };
         let decision =
             self.resources
@@ -155,7 +158,7 @@ impl Core {
         }
         self.resources.is_dispensable = decision.is_dispensable;
         self.resign_if_stuck();
-        self.publish_resources(decision.sheds_clients);
+        self.publish_resources(decision);
         decision.exits.then_some(hung_ms)
     }
 
@@ -250,6 +253,13 @@ impl Core {
         self.report_of(id).is_some_and(|it| !it.is_disk_short) && !self.has_stalled_disk(id)
     }
 
+    fn others_have_space(&self) -> bool {
+        let has_space = |MemberId(id)| {
+            id != self.id() && self.report_of(id).is_some_and(|it| !it.is_disk_short)
+        };
+        quorum::agrees(self.raft.membership(), has_space)
+    }
+
     fn others_wait_ms(&self) -> Option<u64> {
         let voters = &self.raft.membership().voters;
         let others = voters.iter().filter(|id| id.0 != self.id());
@@ -263,7 +273,7 @@ impl Core {
         reported.or(is_passed.then_some(0))
     }
 
-    fn publish_resources(&mut self, sheds_clients: bool) {
+    fn publish_resources(&mut self, decision: Decision) {
         let us = self.id();
         let members = &self.members;
         let is_member = |id: u64| id == us || members.iter().any(|member| member.id == id);
@@ -285,7 +295,9 @@ impl Core {
                 .copied()
                 .filter(|id| self.has_stalled_disk(*id))
                 .collect(),
-            sheds_clients,
+            others_have_space: self.others_have_space(),
+            is_full: decision.is_full,
+            sheds_clients: decision.sheds_clients,
         };
         let before = std::mem::replace(&mut self.resources.published, now);
         let is_stalled = self.resources.published.stalled.contains(&us);

@@ -229,7 +229,7 @@ mod tests {
     fn w10_entries_are_released_only_once_the_durable_state_contains_them() {
         let mut lone = TestCore::leading(64 << 20);
         for _ in 0..3 {
-            drop(lone.propose(&vec![0; 600_000]));
+            let _answer = lone.propose(&vec![0; 600_000]);
             lone.tick();
         }
         let unloaded = lone.core.raft.unloaded();

@@ -7,7 +7,7 @@
 
 use crate::core::Core;
 use crate::peer::{PeerMessage, ServingReport};
-use crate::serving::{Clients, Serving};
+use crate::serving::Serving;
 use crate::types::{CatchUp, Phase};
 use quorate_raft::{LogIndex, MemberId, mark, quorum};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ const REMOVAL_ELECTIONS: u64 = 3;
 /// Everything that the serving state depends on.
 #[derive(Clone, Copy, Debug, Default)]
 struct Facts {
-    /// The member is removed, doubted or under repair, or its disk has been stalled for too long.
+    /// The member is removed, doubted or under repair, or its disk is full or has stalled for long.
     is_out: bool,
     /// The disk is stalled, and the other voters are a quorum with healthy disks.
     has_lone_stalled_disk: bool,
@@ -69,7 +69,7 @@ fn serving(facts: &Facts, before: Serving, election_ms: u64) -> Serving {
         Serving::NoQuorum
     } else if facts.is_installing_snapshot || is_lagging && !facts.most_lag {
         catching_up
-    } else if is_lagging && before.clients() == Clients::Stay {
+    } else if is_lagging && before.keeps_clients() {
         // Load alone must not send the clients of a quorum away.
         Serving::Stalled
     } else if facts.lag_ms.is_none() && facts.uncommitted_ms >= limit_ms {
@@ -79,7 +79,7 @@ fn serving(facts: &Facts, before: Serving, election_ms: u64) -> Serving {
             true => Serving::DiskStalled,
             false => Serving::Serving,
         }
-    } else if before.clients() == Clients::Stay {
+    } else if before.keeps_clients() {
         before
     } else {
         catching_up
@@ -170,6 +170,12 @@ impl Core {
             || is_recovering && self.reads.lag_ms(now_ms).is_none()
     }
 
+    /// Returns whether this member is behind a quorum, or has not caught up since its start.
+    pub(super) fn is_behind(&self) -> bool {
+        let limit_ms = LAG_ELECTIONS * self.config.election_ms;
+        self.reads.lag_ms(self.time.ms()) >= Some(limit_ms) || self.catch_up() != CatchUp::Complete
+    }
+
     /// Returns how long the log has had uncommitted entries while the commit index stood still.
     pub(super) fn uncommitted_ms(&self) -> u64 {
         self.time.ms() - self.serving.commit.1
@@ -207,7 +213,7 @@ impl Core {
         self.serving.state = state;
 
         let since_ms = &mut self.serving.without_clients_since_ms;
-        hold(since_ms, state.clients() != Clients::Stay, now_ms);
+        hold(since_ms, !state.keeps_clients(), now_ms);
         // Requests can arrive until the clients have learned that they must leave.
         let have_left = since_ms.is_some_and(|ms| now_ms >= ms + election_ms / 4);
         let report = ServingReport {
@@ -232,8 +238,9 @@ impl Core {
         let lag_ms = self.reads.lag_ms(now_ms);
         let membership = self.raft.membership();
         let is_member = matches!(self.phase(), Phase::Joined | Phase::Stopping);
+        let resources = &self.resources.published;
         Facts {
-            is_out: !is_member || self.resources.published.sheds_clients,
+            is_out: !is_member || resources.is_full || resources.sheds_clients,
             has_lone_stalled_disk: self.resources.is_dispensable,
             is_leaving: self.is_leaving() || self.expects_removal(),
             is_quarantined: self.serving.is_quarantined,
@@ -319,7 +326,7 @@ mod tests {
             facts.is_current = true;
         };
         assert_eq!(next(is_current), [DiskStalled; 9]);
-        assert_eq!(DiskStalled.clients(), Clients::Stay);
+        assert!(DiskStalled.keeps_clients());
     }
 
     #[test]

@@ -8,7 +8,7 @@ use crate::driver::turns::Turns;
 use crate::driver::volume::Volume;
 use crate::metrics::Metrics;
 use crate::quarantine::Quarantine;
-use crate::serving::Serving;
+use crate::serving::{Clients, Serving};
 use crate::types::MemberStatus;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use prometheus::IntCounter;
@@ -28,7 +28,7 @@ pub struct Shared {
     /// Only [`Shared::publish`] replaces it.
     pub status: ArcSwap<MemberStatus>,
     /// The serving state in `status`, for tasks that wait until it changes.
-    pub serving: watch::Sender<Serving>,
+    pub serving: watch::Sender<(Serving, Clients)>,
     pub reader: ArcSwapOption<kv::Reader>,
     pub applied: Notify,
     pub is_watched: AtomicBool,
@@ -91,10 +91,15 @@ impl Shared {
     }
 
     pub fn publish(&self, status: MemberStatus) {
-        let serving = status.serving;
+        let serving = status.serving_and_clients();
         self.status.store(Arc::new(status));
         self.serving
             .send_if_modified(|before| std::mem::replace(before, serving) != serving);
+    }
+
+    /// Returns whether this member must reject the writes that add data, for lack of disk space.
+    pub fn lacks_space(&self) -> bool {
+        self.volume.is_short() && !self.status.load().resources.others_have_space
     }
 
     /// Returns the budgets for the present memory limit, if that has changed since the start.

@@ -78,7 +78,7 @@ impl PeerSink {
         };
         let term = *term;
         let bytes_max = self.shared.request_bytes_max;
-        let is_short = self.shared.volume.is_short();
+        let is_short = self.shared.lacks_space();
         let mut inadmissible = Vec::new();
         let mut no_space = Vec::new();
         commands.retain(|(counter, command)| {

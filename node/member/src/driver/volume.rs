@@ -91,8 +91,8 @@ impl Volume {
             tracing::error!(
                 free_bytes,
                 total_bytes,
-                "the data directory's disk is nearly full: writes are rejected until space is \
-                 available. Enlarge the volume, or delete keys and compact"
+                "the data directory's disk is nearly full: writes are rejected unless the other \
+                 members have space. Enlarge the volume, or delete keys and compact"
             );
         } else {
             tracing::info!(

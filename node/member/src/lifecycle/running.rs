@@ -67,7 +67,7 @@ impl Running {
         let seen = Arc::new(Mutex::new(seen));
         let shared = Arc::new(Shared {
             turns: Arc::default(),
-            serving: watch::Sender::new(status.serving),
+            serving: watch::Sender::new(status.serving_and_clients()),
             status: ArcSwap::from_pointee(status),
             reader: ArcSwapOption::empty(),
             boot_nonce: dir.boot_nonce(),

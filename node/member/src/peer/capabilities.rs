@@ -4,7 +4,7 @@ use quorate_base::feature_level::FeatureLevel;
 use std::sync::Arc;
 
 /// The latest peer protocol. Raise it when a frame is added or changes its meaning.
-pub const PROTOCOL_MAX: u32 = 7;
+pub const PROTOCOL_MAX: u32 = 8;
 /// The oldest peer protocol that this version speaks. Its handshake carries no capabilities.
 pub const PROTOCOL_MIN: u32 = 4;
 

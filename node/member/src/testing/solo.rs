@@ -121,7 +121,7 @@ impl Solo {
             shared: Arc::new(Shared {
                 turns: Arc::default(),
                 status: ArcSwap::from_pointee(status(joined)),
-                serving: watch::Sender::new(status(joined).serving),
+                serving: watch::Sender::new(status(joined).serving_and_clients()),
                 reader: ArcSwapOption::new(reader),
                 boot_nonce: 1,
                 applied: Notify::new(),

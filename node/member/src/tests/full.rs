@@ -1,7 +1,7 @@
 //! Tests how members behave while their disks are full, and after space is freed.
 
 use super::cluster::TestCluster;
-use crate::RequestError;
+use crate::{Clients, RequestError, Serving};
 use quorate_kv::{DeleteRange, Interval, Op, Put};
 
 fn fill(cluster: &TestCluster, members: impl IntoIterator<Item = usize>, is_full: bool) {
@@ -61,6 +61,23 @@ fn f12_leader_with_a_nearly_full_disk_transfers_leadership() {
     cluster.wait_for("another leader", || cluster.await_leader() != full);
     assert!(cluster.try_put(full, "a", "1"), "it hands writes over");
     assert_eq!(cluster.get(full, "a").as_deref(), Some("1"));
+}
+
+#[test]
+fn member_whose_volume_alone_is_full_is_out_until_the_others_fill_up_too() {
+    let cluster = TestCluster::of_static(3);
+    let full = (cluster.await_leader() + 1) % 3;
+    let member = cluster.handle(full);
+
+    fill(&cluster, [full], true);
+    cluster.wait_for("the member to be out", || member.serving() == Serving::Out);
+    assert_eq!(member.status().clients(), Clients::Move);
+    assert!(!member.lacks_space());
+
+    fill(&cluster, 0..3, true);
+    cluster.wait_for("the member to take deletes again", || {
+        member.serving() == Serving::Serving && member.lacks_space()
+    });
 }
 
 #[test]

@@ -16,6 +16,7 @@ pub(super) mod number {
     pub const HELLO: u8 = 1;
     pub const HELLO_REPLY: u8 = 2;
     pub const MEMBERSHIP: u8 = 10;
+    pub const KEEP_ALIVE: u8 = 32;
 }
 
 codec! {

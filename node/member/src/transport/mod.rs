@@ -29,6 +29,7 @@ mod dialer;
 mod frame;
 mod hello;
 mod introduction;
+mod liveness;
 mod message;
 mod outbound;
 mod probe;

@@ -62,8 +62,16 @@ impl Outbound {
     }
 
     /// Starts to use `stream`. The caller must then call [`Outbound::write_backlog`].
-    pub fn attach(&self, stream: PeerStream) {
-        self.state.lock().stream = Some(Arc::new(stream));
+    pub fn attach(&self, stream: Arc<PeerStream>) {
+        self.state.lock().stream = Some(stream);
+    }
+
+    /// Disconnects, unless `stream` has been replaced already.
+    pub fn close(&self, stream: &Arc<PeerStream>) {
+        let mut state = self.state.lock();
+        if (state.stream.as_ref()).is_some_and(|current| Arc::ptr_eq(current, stream)) {
+            self.drop_stream(&mut state);
+        }
     }
 
     pub fn disconnect(&self) {

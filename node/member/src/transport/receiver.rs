@@ -9,6 +9,7 @@ use super::closed::Closed;
 use super::dialer::{Dialer, HANDSHAKE_TIMEOUT, SILENCE_MAX, expect_silence};
 use super::frame::{FRAME_BYTES_MAX, FrameError, FrameReader, HEADER_BYTES};
 use super::hello::{HELLO_BYTES_MAX, Hello, HelloReply, Purpose};
+use super::liveness::{self, Confirmations, PING, is_timeout};
 use super::message::put_membership;
 use super::stream::PeerStream;
 use super::turn::SnapshotTurn;
@@ -274,7 +275,14 @@ fn serve(
     let mut reader = FrameReader::new(&stream);
     reader.limit(HELLO_BYTES_MAX);
     let began_ms = shared.sink.now_ms();
-    await_frame(shared, &mut reader, Some(began_ms), HELLO_MS_MAX)?;
+    let unconfirmed = &mut Confirmations::new(None);
+    await_frame(
+        shared,
+        &mut reader,
+        unconfirmed,
+        Some(began_ms),
+        HELLO_MS_MAX,
+    )?;
     let ours = &shared.dialer.capabilities;
     let hello = Hello::decode(reader.next_frame()?)?;
     let hello = hello.filter(|hello| hello.capabilities.protocol <= ours.protocol);
@@ -321,7 +329,9 @@ fn serve(
                 link.inspect(|link| link.called(address.ip(), &hello));
             }
             socket.set_read_timeout(FRAME_CHECK_INTERVAL)?;
-            receive(shared, &local, hello.from, &mut reader)
+            let confirmed = liveness::is_supported(&hello.capabilities).then_some(&stream);
+            let confirmations = Confirmations::new(confirmed);
+            receive(shared, &local, hello.from, &mut reader, confirmations)
         }
     }
 }
@@ -370,6 +380,7 @@ impl Drop for Unfinished<'_> {
 fn await_frame(
     shared: &Shared,
     reader: &mut FrameReader<&PeerStream>,
+    confirmations: &mut Confirmations<'_>,
     mut began_ms: Option<u64>,
     ms_max: u64,
 ) -> Result<(), Closed> {
@@ -378,7 +389,12 @@ fn await_frame(
         bytes: 0,
     };
     loop {
-        match reader.advance() {
+        let advanced = reader.advance();
+        let now_ms = shared.sink.now_ms();
+        if advanced.is_ok() {
+            confirmations.confirm(now_ms);
+        }
+        match advanced {
             Ok(true) => return Ok(()),
             Ok(false) => {}
             // The read timeout only serves to check the time limit below.
@@ -389,7 +405,6 @@ fn await_frame(
         if !room.grow_to(bytes) {
             return Err(Closed::NoRoom);
         }
-        let now_ms = shared.sink.now_ms();
         if bytes > 0 {
             began_ms.get_or_insert(now_ms);
         }
@@ -397,13 +412,6 @@ fn await_frame(
             return Err(Closed::Slow);
         }
     }
-}
-
-fn is_timeout(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut
-    )
 }
 
 /// Records who uses a connection. It closes an older stream of messages with the same purpose.
@@ -532,9 +540,10 @@ fn receive(
     local: &Local,
     from: u64,
     reader: &mut FrameReader<&PeerStream>,
+    confirmations: Confirmations<'_>,
 ) -> Result<(), Closed> {
     let counters = shared.sink.counters(local.member, from);
-    let ended = receive_batches(shared, local, from, reader, &counters);
+    let ended = receive_batches(shared, local, from, reader, confirmations, &counters);
     if !matches!(
         ended,
         Err(Closed::Frame(FrameError::Closed) | Closed::Stopping)
@@ -549,15 +558,19 @@ fn receive_batches(
     local: &Local,
     from: u64,
     reader: &mut FrameReader<&PeerStream>,
+    mut confirmations: Confirmations<'_>,
     counters: &PeerMetrics,
 ) -> Result<(), Closed> {
     loop {
         let mut batch = Vec::new();
         let mut bytes = 0;
-        await_frame(shared, reader, None, FRAME_MS_MAX)?;
+        await_frame(shared, reader, &mut confirmations, None, FRAME_MS_MAX)?;
         loop {
             let frame = reader.next_frame()?;
             bytes += HEADER_BYTES + frame.len();
+            if frame == PING {
+                break;
+            }
             let message = PeerMessage::decode(frame)?;
             if let PeerMessage::Raft(envelope) = &message {
                 if envelope.from.0 != from {

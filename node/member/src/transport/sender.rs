@@ -8,7 +8,7 @@ use super::dialer::ConnectError;
 use super::hello::{Hello, Purpose};
 use super::outbound::{Outbound, Sent};
 use super::stream::PeerStream;
-use super::{Local, Route, Sink};
+use super::{Local, Route, Sink, liveness};
 use crate::metrics::PeerMetrics;
 use crate::peer::{Capabilities, HelloRefusal, Lane};
 use crate::tls::Side;
@@ -74,8 +74,8 @@ pub(super) struct Link {
     counters: PeerMetrics,
     /// The lookups of the stored URLs, and those of the advertised ones.
     resolvers: [Arc<Resolver>; 2],
-    control: Outbound,
-    entries: Outbound,
+    control: Arc<Outbound>,
+    entries: Arc<Outbound>,
     state: Mutex<State>,
     wake: Condvar,
 }
@@ -94,8 +94,8 @@ impl Link {
         });
         let counters = sink.counters(local.member, peer);
         let link = Arc::new(Self {
-            control: Outbound::new(counters.clone()),
-            entries: Outbound::new(counters.clone()),
+            control: Arc::new(Outbound::new(counters.clone())),
+            entries: Arc::new(Outbound::new(counters.clone())),
             counters,
             peer,
             local,
@@ -253,13 +253,13 @@ impl Link {
             return;
         }
         state.caller = None;
+        self.attach(Purpose::Messages, stream, &capabilities);
         state.connection = Some(Connection {
             number,
             since_ms: self.sink.now_ms(),
             life,
             capabilities,
         });
-        self.control.attach(stream);
         self.wake.notify_all();
         drop(state);
         self.counters.active.set(1);
@@ -297,10 +297,35 @@ impl Link {
     fn serve_entries(&self, control: &Connection, stream: PeerStream) {
         let state = self.state.lock();
         if state.connection.as_ref() == Some(control) {
-            self.entries.attach(stream);
+            self.attach(Purpose::Entries, stream, &control.capabilities);
             drop(state);
             self.entries.write_backlog();
         }
+    }
+
+    /// Starts to use a new connection, and to check that the peer receives its data.
+    fn attach(&self, purpose: Purpose, stream: PeerStream, peer: &Capabilities) {
+        let outbound = Arc::clone(match purpose {
+            Purpose::Entries => &self.entries,
+            _ => &self.control,
+        });
+        let stream = Arc::new(stream);
+        outbound.attach(Arc::clone(&stream));
+
+        let silence = self.silence_max(purpose);
+        let watch = move || liveness::watch(&outbound, &stream, silence);
+        if liveness::is_supported(peer)
+            && let Err(error) = spawn(&format!("pings-{:x}", self.peer), watch)
+        {
+            tracing::warn!(%error, "cannot start a thread to ping a peer connection");
+        }
+    }
+
+    /// Returns how long the data of a connection may stay unconfirmed. A busy peer can leave
+    /// entries unread for a while, so their connection gets more time.
+    fn silence_max(&self, purpose: Purpose) -> Duration {
+        let silence = Duration::from_millis(self.local.election_ms.max(SILENCE_MS_MIN));
+        silence * if purpose == Purpose::Entries { 2 } else { 1 }
     }
 
     /// Passes on why a dial has failed. Each kind of failure is logged once, because a peer may be
@@ -411,10 +436,9 @@ impl Link {
         self.sink
             .admit(self.local.member, self.peer, life, true)
             .map_err(ConnectError::RefusedHere)?;
-        // Pings keep data in flight on the control connection, so its silence is always noticed. A
-        // busy peer can leave entries unread for a while, so their connection gets more time.
-        let silence = Duration::from_millis(self.local.election_ms.max(SILENCE_MS_MIN));
-        let silence = silence * if purpose == Purpose::Entries { 2 } else { 1 };
+        // The kernel gets the same limit as the pings, so that it does not deliver the writes of a
+        // closed connection much later. For an older peer, it is the only limit.
+        let silence = self.silence_max(purpose);
         let socket = stream.socket();
         socket
             .set_write_timeout(WRITE_TIMEOUT)

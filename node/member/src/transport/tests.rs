@@ -8,6 +8,7 @@ mod first_contact;
 mod lanes;
 mod limits;
 mod names;
+mod proxies;
 mod secure;
 mod versions;
 

@@ -8,7 +8,7 @@ use super::authority::Authorities;
 use super::bdp::LazyPongs;
 use super::client_io::ClientIo;
 use super::connection_limit::Permit;
-use super::hold::hold;
+use super::hold::{hold, must_move};
 use super::http2;
 use super::inflow::Inflow;
 use super::receive::{Pieces, RequestBody, discard, receive};
@@ -21,7 +21,6 @@ use crate::server::grpc::streams::{Answers, Requests, Streamed};
 use crate::server::http::reply::Payload;
 use crate::server::http::routes::{self, BodyError};
 use crate::server::http::{console, gateway};
-use crate::service::Serving;
 use crate::service::budget::{Held, SMALL_BYTES, Share, Transfer};
 use crate::service::{Client, Open, Status};
 use bytes::{Bytes, BytesMut};
@@ -41,7 +40,7 @@ use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
@@ -53,9 +52,6 @@ const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// The time within which a client must send its first bytes or complete its request headers.
 pub(super) const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// How often a member that is behind checks whether a client still makes only local reads.
-const USAGE_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) const HEADER_BYTES_MAX: u32 = 64 << 10;
 
@@ -76,18 +72,12 @@ pub enum Surface {
 
 pub struct Connection {
     pub context: Arc<Context>,
-    /// No other connection of this server has this number.
-    pub number: u64,
     pub client: Client,
     /// Whether the transport protects the traffic from eavesdropping and tampering.
     pub is_secure: bool,
     pub surface: Surface,
     /// The request that upgraded this connection to a WebSocket.
     pub upgrade: OnceLock<request::Parts>,
-    /// Whether the client repeats a refused call. Its first call shows that.
-    pub repeats_calls: OnceLock<bool>,
-    /// Set before a call is refused, so that a GOAWAY precedes the refusal.
-    pub must_leave: AtomicBool,
     pub windows: Arc<Windows>,
     pub inflow: Arc<Inflow>,
     pub(super) unfinished: AtomicUsize,
@@ -96,13 +86,10 @@ pub struct Connection {
 impl Connection {
     pub fn new(context: Arc<Context>, caller: Caller, is_secure: bool, surface: Surface) -> Self {
         Self {
-            number: context.connections.fetch_add(1, Ordering::Relaxed),
             client: context.service.client(caller).remote(),
             is_secure,
             surface,
             upgrade: OnceLock::new(),
-            repeats_calls: OnceLock::new(),
-            must_leave: AtomicBool::new(false),
             windows: Windows::new(context.service.limits()),
             inflow: Inflow::new(),
             unfinished: AtomicUsize::new(0),
@@ -200,7 +187,7 @@ where
         io::Result::Ok((protocol, read.freeze()))
     };
     if let Some(Ok((protocol, read))) = permit.closing().run_until_cancelled(opened).await {
-        let dismissal = connection.context.dismissal();
+        let must_move = must_move(&connection.context, connection.client.quorum_use());
         let io = ClientIo::new(read, io, Transfer::new(&connection.client.unsent));
         let served = async {
             match protocol {
@@ -208,8 +195,10 @@ where
                     Box::pin(http1(&connection, io, &permit)).await;
                     if let Some(head) = connection.upgrade.get() {
                         let call = Box::pin(gateway::upgraded(&connection, head));
-                        let call = protected(&connection, &permit, call);
-                        permit.closing().run_until_cancelled(call).await;
+                        tokio::select! {
+                            _ = protected(&connection, &permit, call) => {}
+                            () = permit.evicted_while_idle() => {}
+                        }
                     }
                 }
                 Protocol::Http2 => {
@@ -224,7 +213,7 @@ where
             tokio::select! {
                 () = permit.aborted() => return,
                 _ = connection.client.dismissed() => {}
-                () = must_move(&connection, dismissal) => {}
+                () = must_move => {}
             }
             permit.closing().cancel();
             permit.aborted().await;
@@ -234,15 +223,6 @@ where
             () = served => {}
             () = dismissed => {}
         }
-    }
-}
-
-/// Waits for `dismissal`, and then for as long as the client does not mind that the member lags.
-async fn must_move(connection: &Connection, dismissal: impl Future) {
-    let context = &connection.context;
-    dismissal.await;
-    while context.service.serving() == Serving::Behind && connection.client.only_reads_locally() {
-        tokio::time::sleep(USAGE_INTERVAL).await;
     }
 }
 
@@ -376,16 +356,9 @@ where
         permit.set_waiting(is_endless || connection.client.unsent.is_held());
         answer
     };
-    let evicted = async {
-        permit.closing().cancelled().await;
-        if !permit.is_evicted() || permit.is_waiting() {
-            // The connection closes gracefully after the response is sent.
-            std::future::pending::<()>().await;
-        }
-    };
     tokio::select! {
         () = http1_with(io, permit.closing().clone(), answer) => {}
-        () = evicted => {}
+        () = permit.evicted_while_idle() => {}
     }
 }
 

@@ -329,6 +329,15 @@ impl Permit {
         self.occupant.is_evicted.load(Ordering::Relaxed)
     }
 
+    /// Waits until the connection is evicted while it owes no response. For any other reason to
+    /// close, it finishes its response first.
+    pub async fn evicted_while_idle(&self) {
+        self.closing().cancelled().await;
+        if !self.is_evicted() || self.is_waiting() {
+            std::future::pending::<()>().await;
+        }
+    }
+
     /// Waits until the connection must close without finishing its requests.
     pub async fn aborted(&self) {
         self.occupant.aborted.cancelled().await;

@@ -1,4 +1,4 @@
-//! Delays the HTTP/2 handshake while this member should have no clients.
+//! Steers clients to other members: it closes their connections, and delays new HTTP/2 handshakes.
 //!
 //! A gRPC library sends no call before the server's half of the handshake, and uses its other
 //! endpoints in the meantime. The port stays open, because after a refused connection the library
@@ -6,16 +6,17 @@
 //! does, is served at once.
 
 use crate::server::context::Context;
-use crate::service::Clients;
+use crate::service::{Clients, Serving};
 use bytes::BytesMut;
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
 
-/// The delay on a member that still serves its status and local reads. It is long enough for a
-/// client to prefer another endpoint, and shorter than etcdctl's dial timeout.
-pub const HANDSHAKE_DELAY: Duration = Duration::from_millis(500);
+/// The delay on a member that still serves the clients which have no other endpoint. It is long
+/// enough for a client to prefer another one, and shorter than etcdctl's dial timeout.
+const HANDSHAKE_DELAY: Duration = Duration::from_millis(500);
 const FRAME_HEADER_BYTES: usize = 9;
 const HEADERS_FRAME: u8 = 1;
 /// The most bytes that a waiting client may send. Its settings take a few dozen.
@@ -37,10 +38,36 @@ pub async fn hold(
         }
         tokio::select! {
             _ = states.changed() => {}
-            () = sleep_until(delayed), if clients == Clients::Leave => return Ok(()),
+            () = sleep_until(delayed), if clients == Clients::Move => return Ok(()),
             count = io.read_buf(read) => if count? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             },
+        }
+    }
+}
+
+/// Waits until a connection should close gracefully, so that its next call goes to another member.
+/// `quorum_use` is canceled by the connection's first call that needs a quorum.
+pub fn must_move(context: &Context, quorum_use: CancellationToken) -> impl Future<Output = ()> {
+    let mut states = context.service.watch_serving();
+    async move {
+        let mut has_changed = false;
+        loop {
+            let state = *states.borrow_and_update();
+            let clients = context.clients(state);
+            // Only calls that need a quorum suffer in these states, also on a later connection.
+            let is_slow = matches!(state.0, Serving::Behind | Serving::CutOff);
+            if has_changed && clients != Clients::Stay && !is_slow {
+                return;
+            }
+
+            tokio::select! {
+                () = quorum_use.cancelled(), if is_slow && clients == Clients::Move => return,
+                changed = states.changed() => match changed {
+                    Ok(()) => has_changed = true,
+                    Err(_) => return,
+                },
+            }
         }
     }
 }

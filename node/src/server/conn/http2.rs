@@ -59,8 +59,7 @@ pub async fn serve(
     let is_evicted = poll_fn(|task| {
         pacer.begin_step(backlog(connection), task);
         loop {
-            let must_leave = connection.must_leave.load(Ordering::Relaxed);
-            if !is_closing && (must_leave || closing.as_mut().poll(task).is_ready()) {
+            if !is_closing && closing.as_mut().poll(task).is_ready() {
                 is_closing = true;
                 if !permit.is_evicted() {
                     http.graceful_shutdown();

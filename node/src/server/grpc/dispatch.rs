@@ -6,7 +6,7 @@ use super::methods::Rpc;
 use super::protobuf::{decode, encode};
 use super::{auth, backup, convert, health, inspect, keyspace, txn_wire, upgrade};
 use crate::server::context::Context;
-use crate::service::{Call, Claim, Clients, Code, MembershipView, Service, Status};
+use crate::service::{Call, Claim, Code, MembershipView, Service, Status};
 use bytes::Bytes;
 use quorate_api::etcdserverpb as pb;
 use quorate_api::etcdserverpb::alarm_request::AlarmAction;
@@ -341,7 +341,7 @@ async fn lease(
 /// As in etcd, the code is `Unknown`, unless the client should try another member.
 fn election_error(service: &Service, error: Status) -> Status {
     match error.code {
-        Code::Unavailable if service.serving().clients() != Clients::Stay => error,
+        Code::Unavailable if !service.serving().keeps_clients() => error,
         _ => Status::new(Code::Unknown, error.message),
     }
 }

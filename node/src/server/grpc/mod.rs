@@ -22,7 +22,6 @@ pub mod keyspace_moves;
 pub mod methods;
 pub mod protobuf;
 pub mod reflection;
-pub mod refusal;
 pub mod spans;
 pub mod streams;
 pub mod switch;
@@ -35,7 +34,7 @@ use crate::server::conn::read_ahead::read_ahead;
 use crate::server::counting::Counted;
 use crate::server::pieces::{self, Answer, Shape};
 use crate::service::budget::{SMALL_BYTES, Transfer};
-use crate::service::{ApiVersion, Code, Movable, Status, Terms};
+use crate::service::{ApiVersion, Code, Status, Terms};
 use bytes::Bytes;
 use frame::{
     Message, messages, read_message, read_messages, send, send_patiently, trailers, trailers_ok,
@@ -45,8 +44,7 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use http::{HeaderMap, HeaderName, HeaderValue, header, request};
-use methods::{AuthRpc, Kind, Method, Rpc, unknown};
-use refusal::Attempt;
+use methods::{Kind, Method, Rpc, unknown};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::OnceLock;
@@ -126,7 +124,6 @@ pub async fn call(
     rpc: Rpc,
     headers: HeaderMap,
     message: Message,
-    movable: Option<&Movable>,
 ) -> Result<Answer, Status> {
     let uncounted = if message.held.is_some() {
         0
@@ -138,9 +135,6 @@ pub async fn call(
     let mut lists = OnceLock::new();
     if shape(rpc).is_some() {
         call = call.in_pieces(&lists);
-    }
-    if let Some(movable) = movable {
-        call = call.movable(movable);
     }
     let timeout = headers.get(GRPC_TIMEOUT).and_then(parse_timeout);
     // Free the headers early. Decoded, they can be many times their wire size, and calls can be
@@ -170,6 +164,18 @@ fn shape(rpc: Rpc) -> Option<Shape> {
     }
 }
 
+/// Returns whether a call ends when its client cancels it, so that it leaves its queue and its write
+/// cannot return later. Administrative calls with several steps finish.
+fn is_cancelable(rpc: Rpc) -> bool {
+    let is_single_write = matches!(
+        rpc,
+        Rpc::LeaseGrant | Rpc::LeaseRevoke | Rpc::Unlock | Rpc::Proclaim | Rpc::Resign
+    );
+    is_single_write
+        || shape(rpc).is_some()
+        || matches!(rpc, Rpc::Lock | Rpc::Campaign | Rpc::Auth(_))
+}
+
 async fn unary(
     connection: &Connection,
     method: &Method,
@@ -187,23 +193,11 @@ async fn unary(
         .client_received_bytes
         .inc_by(message.bytes.len() as u64);
     method.counters.received.inc();
-    // A canceled call must leave its queue. Administrative calls have several steps, and finish.
-    let queues = shape(method.rpc).is_some()
-        || matches!(
-            method.rpc,
-            Rpc::Lock | Rpc::Campaign | Rpc::Auth(AuthRpc::Authenticate)
-        );
-    let attempt = Attempt::of(connection, method.rpc, &headers, message.bytes.clone());
-    let attempt = attempt.filter(|it| it.is_first(connection));
-    let movable = attempt.as_ref().map(|it| &it.movable);
+    let is_cancelable = is_cancelable(method.rpc);
     let made = tokio::select! {
         biased;
-        made = call(connection, method.rpc, headers, message, movable) => made,
-        _ = poll_fn(|task| respond.poll_reset(task)), if queues => return Ok(Status::new(Code::Cancelled, "")),
-    };
-    let made = match (made, attempt) {
-        (Err(error), Some(it)) if it.refuses(connection, &error, respond) => return Ok(error),
-        (made, _) => made?,
+        made = call(connection, method.rpc, headers, message) => made?,
+        _ = poll_fn(|task| respond.poll_reset(task)), if is_cancelable => return Ok(Status::new(Code::Cancelled, "")),
     };
     method.counters.sent.inc();
     if let Some(shape) = shape(method.rpc).filter(|_| made.is_outline()) {
@@ -267,9 +261,6 @@ async fn streamed(
     body: RecvStream,
     respond: &mut SendResponse<Bytes>,
 ) -> Result<Status, Status> {
-    if let Some(error) = refuse_stream(connection, method.rpc, &headers, respond) {
-        return Ok(error);
-    }
     if method.kind != Kind::BidiStream {
         let request = read_message(connection, &headers, body).await?.bytes;
         let requests = stream::iter([Ok(request)]).boxed();
@@ -283,27 +274,6 @@ async fn streamed(
         never = receive => match never {},
         ended = respond_to(connection, method, headers, requests, respond) => ended,
     }
-}
-
-/// Refuses a stream that belongs on another member, and returns the reason.
-fn refuse_stream(
-    connection: &Connection,
-    rpc: Rpc,
-    headers: &HeaderMap,
-    respond: &mut SendResponse<Bytes>,
-) -> Option<Status> {
-    let attempt = Attempt::of(connection, rpc, headers, Bytes::new())?;
-    let terms = terms(headers, 0);
-    // Such a stream would stay silent here, even after a load balancer has dropped this member.
-    let is_endless = matches!(rpc, Rpc::Watch | Rpc::Observe) && !terms.needs_leader;
-    if rpc == Rpc::HealthWatch || !is_endless && !attempt.is_first(connection) {
-        return None;
-    }
-    let call = connection.client.call(terms).movable(&attempt.movable);
-    let error = call.check_stream_stays(rpc == Rpc::Snapshot).err()?;
-    attempt
-        .refuses(connection, &error, respond)
-        .then_some(error)
 }
 
 async fn respond_to(

@@ -10,7 +10,7 @@ use super::methods::Rpc;
 use super::protobuf::{decode, encode};
 use super::{convert, health, watch_wire};
 use crate::server::context::Context;
-use crate::server::http::reply::{unless, when_woken};
+use crate::server::http::reply::{unless, watch_until};
 use crate::server::pieces::Answer;
 use crate::service::budget::Held;
 use crate::service::{Call, Client, Code, Pages, Status, Terms};
@@ -61,9 +61,9 @@ impl Streamed {
             let frames = Arc::clone(&this).health(only(&mut requests).await?);
             return Ok(unless(whole(frames), this.context.stopped()));
         }
-        this.client.call(terms).await_start().await?;
         if rpc == Rpc::Snapshot {
             // Skip the learner and leader checks: a snapshot must be available without a leader.
+            this.client.call(terms).await_start().await?;
             let _: pb::SnapshotRequest = only(&mut requests).await?;
             let named = metadata
                 .get(FORMAT_METADATA)
@@ -72,11 +72,9 @@ impl Streamed {
             let frames = this.snapshot(named.and_then(Format::of_name)).await?;
             return Ok(unless(whole(frames), stopped));
         }
-        // Most streams have no end of their own, so their clients would never move.
-        let stopped = this.context.dismissal();
-        let leader_lost = this.client.call(terms).open_stream()?;
+        let ended = this.context.open_stream(this.client.call(terms)).await?;
         let answers = match rpc {
-            Rpc::Watch => this.watch(requests)?,
+            Rpc::Watch => return this.watch(requests, ended),
             Rpc::LeaseKeepAlive => {
                 // End the stream when the keyspace moves, so the client renews in the new cluster.
                 let departed = this.client.dismissed();
@@ -89,8 +87,7 @@ impl Streamed {
                 return Err(Status::new(Code::Internal, text));
             }
         };
-        let ended = future::select(stopped.boxed(), leader_lost.boxed());
-        Ok(unless(answers, ended.map(|it| it.factor_first().0)))
+        Ok(unless(answers, ended))
     }
 
     /// Returns a call with default options. The client's options, such as `hasleader`, were checked
@@ -104,7 +101,11 @@ impl Streamed {
     }
 
     /// Serves a watch stream, which continues after the client has closed its sending side.
-    fn watch(self: Arc<Self>, requests: Requests) -> Result<Answers, Status> {
+    fn watch(
+        self: Arc<Self>,
+        requests: Requests,
+        ended: impl Future<Output = Status> + Send + 'static,
+    ) -> Result<Answers, Status> {
         let watches = Arc::new(self.call().watch()?);
         let answers = stream::try_unfold((self, Arc::clone(&watches)), |(this, watches)| async {
             let (responses, lists) = watches.next_in_pieces().await?;
@@ -114,15 +115,18 @@ impl Streamed {
             let answers = watch_wire::answers(&this.client, &responses, lists, &member, bytes_max);
             Ok::<_, Status>(Some((answers, (this, watches))))
         });
-        let answers = answers.try_flatten();
-        let failures = requests.try_filter_map(move |message| {
-            let watches = Arc::clone(&watches);
-            async move {
-                watch_wire::carry_out(decode(message)?, &watches).await?;
-                Ok(None)
+
+        let served = Arc::clone(&watches);
+        let failure = async move {
+            let serve = |message| async { watch_wire::carry_out(decode(message)?, &served).await };
+            match requests.try_for_each(serve).await {
+                Ok(()) => std::future::pending().await,
+                Err(error) => error,
             }
-        });
-        Ok(stream::select(when_woken(failures.boxed()), answers).boxed())
+        };
+        let ended = future::select(ended.boxed(), failure.boxed());
+        let ended = ended.map(|either| either.factor_first().0);
+        Ok(watch_until(answers.try_flatten().boxed(), watches, ended))
     }
 
     /// Serves a keep-alive stream. Requests that arrive together are processed as one batch.

@@ -89,14 +89,7 @@ async fn unary(
     let metrics = &connection.context.metrics.server;
     method.counters.received.inc();
     (metrics.client_received_bytes).inc_by(message.bytes.len() as u64);
-    let answer = grpc::call(
-        connection,
-        method.rpc,
-        metadata(&head.headers),
-        message,
-        None,
-    )
-    .await?;
+    let answer = grpc::call(connection, method.rpc, metadata(&head.headers), message).await?;
     let output = described.output();
     let bytes = answer.frames.len();
     method.counters.sent.inc();

@@ -2,7 +2,7 @@
 //!
 //! Must not know: routes.
 
-use crate::service::{Code, Status, errors};
+use crate::service::{Code, Status, WatchStream, errors};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
@@ -270,6 +270,19 @@ pub fn unless<T: Send + 'static>(
         failed => failed,
     });
     both.boxed()
+}
+
+/// Yields the `answers` of a watch stream. When `ended` resolves, the stream reports the progress
+/// of its watchers, and then fails with that error.
+pub fn watch_until<T: Send + 'static>(
+    answers: BoxStream<'static, Result<T, Status>>,
+    watches: Arc<WatchStream>,
+    ended: impl Future<Output = Status> + Send + 'static,
+) -> BoxStream<'static, Result<T, Status>> {
+    unless(answers, async move {
+        watches.end(ended.await);
+        std::future::pending().await
+    })
 }
 
 /// Wraps a stream so that it is polled only after its own waker fires, not whenever its task wakes.

@@ -5,18 +5,18 @@
 
 use super::query::{flag, get, malformed, number, query, unknown_parameter};
 use super::render::render;
-use super::reply::{self, KeyValueJson, Payload, Problem, unless};
+use super::reply::{self, KeyValueJson, Payload, Problem, watch_until};
 use crate::server::context::Context;
 use crate::server::percent;
 use crate::server::pieces::{self, Pieces};
 use crate::service::{
     Client, Code, Lists, Piece, Status, Terms, Watch, WatchPayload, WatchResponse, errors,
 };
-use futures_util::future::{self, FutureExt};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use http::{HeaderValue, Response, StatusCode, header, request};
 use quorate_kv::{Event, Interval, Revision};
 use serde_json::{Value, json};
+use std::sync::Arc;
 
 /// The worst-case growth of a value in JSON, which writes a control character as six bytes.
 const GROWTH: usize = 6;
@@ -33,10 +33,9 @@ pub async fn watch(
         needs_leader: true,
         ..Terms::default()
     });
-    call.await_start().await?;
-    let leader_lost = call.open_stream()?;
+    let ended = context.open_stream(call).await?;
     let held = client.admit_stream(true)?;
-    let watches = call.watch_one(watch).await?;
+    let watches = Arc::new(call.watch_one(watch).await?);
     if let Some(first) = call
         .compact_revision()
         .filter(|first| start.0 > 0 && start < *first)
@@ -50,7 +49,7 @@ pub async fn watch(
         });
     }
     let messages = stream::try_unfold(
-        (watches, client.clone()),
+        (Arc::clone(&watches), client.clone()),
         move |(watches, client)| async move {
             let (batch, lists) = watches.next_in_pieces().await?;
             if !lists.lists.is_empty() {
@@ -70,12 +69,10 @@ pub async fn watch(
             Ok::<_, Status>(Some((stream::iter([Ok(text)]).boxed(), (watches, client))))
         },
     );
-    let ended = future::select(context.dismissal().boxed(), leader_lost.boxed());
-    let ended = ended.map(move |either| {
-        drop(held);
-        either.factor_first().0
+    let messages = messages.try_flatten().inspect(move |_| {
+        let _held = &held;
     });
-    let payload = Payload::until_error(unless(messages.try_flatten().boxed(), ended), |status| {
+    let payload = Payload::until_error(watch_until(messages.boxed(), watches, ended), |status| {
         let code = quorate_member::metrics::CODES[status.code as usize];
         let data = json!({"code": code, "message": status.message});
         format!("event: error\ndata: {data}\n\n")

@@ -119,15 +119,18 @@ async fn small_write_is_applied_before_the_large_ones_that_wait() {
 }
 
 #[tokio::test]
-async fn queued_write_fails_without_effect_when_its_member_is_cut_off() {
+async fn queued_write_keeps_waiting_while_its_member_is_cut_off() {
     let solo = Solo::joined();
     let client = connect(&small(&solo), "writer");
-    let _window = client.shares.writes.hold(1 << 20).unwrap();
+    let window = client.shares.writes.hold(1 << 20).unwrap();
     let put = Put::new("large", vec![0; 60_000]);
     let mut write = Box::pin(client.call(Terms::default()).put(put));
     assert!(poll!(&mut write).is_pending());
+
     solo.change(|status| status.serving = Serving::CutOff);
-    assert_eq!(write.await.err(), Some(errors::NO_LEADER));
+    assert!(poll!(&mut write).is_pending());
+    drop(window);
+    write.await.unwrap();
 }
 
 #[tokio::test]

@@ -2,7 +2,6 @@
 
 use super::grpc::{channel, put};
 use super::limits::metric;
-use super::serving::{GO, reset_of};
 use super::{Served, http, service};
 use crate::service::{Check, Probe};
 use quorate_api::client;
@@ -117,8 +116,9 @@ async fn f16_member_with_a_stalled_disk_ends_watches_and_fails_readiness() {
     assert!(rest.contains("disk is stalled"), "{rest}");
     let ready = service.check(Probe::Ready, Check::LinearizableRead).await;
     assert!(ready.unwrap_err().contains("disk is stalled"));
-    let reset = reset_of(&served, GO, "KV/Put", put(b"a", "2")).await;
-    assert_eq!(reset, Some(h2::Reason::REFUSED_STREAM));
+    let mut late = client::kv(channel(served.address()).await);
+    let error = late.put(put(b"a", "2")).await.unwrap_err();
+    assert!(error.message().contains("disk is stalled"), "{error}");
 
     served.solo.change(|status| {
         status.resources.sheds_clients = false;

@@ -2,47 +2,46 @@
 
 use super::grpc::{channel, put};
 use super::{Served, http, service};
+use crate::service::{Terms, Watch, WatchPayload, errors};
 use bytes::{BufMut, Bytes};
 use futures_util::stream::{self, Stream, StreamExt};
 use h2::Reason;
+use h2::client::SendRequest;
 use prost::Message;
 use quorate_api::client;
 use quorate_api::etcdserverpb as pb;
+use quorate_api::etcdserverpb::watch_request::RequestUnion;
+use quorate_kv::{Interval, Revision};
 use quorate_member::testing::solo::Solo;
-use quorate_member::{Phase, Serving};
+use quorate_member::{CatchUp, Serving};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
-
-pub(super) const GO: &str = "grpc-go/1.83.0";
+use tonic::Streaming;
 
 fn enter(served: &Served, state: Serving) {
     served.solo.change(|it| it.serving = state);
 }
 
-/// Sends one call on a new connection. Returns the reason if its stream is reset.
-pub(super) async fn reset_of(
-    served: &Served,
-    agent: &str,
-    method: &str,
-    request: impl Message,
-) -> Option<Reason> {
+/// Opens a connection without waiting for the server. The task ends when the connection closes.
+async fn connect(served: &Served) -> (SendRequest<Bytes>, JoinHandle<Result<(), h2::Error>>) {
     let stream = TcpStream::connect(served.address()).await.unwrap();
     let (client, connection) = h2::client::handshake(stream).await.unwrap();
-    tokio::spawn(connection);
-    send(&client, agent, method, request).await
+    (client, tokio::spawn(connection))
 }
 
-async fn send(
-    client: &h2::client::SendRequest<Bytes>,
-    agent: &str,
-    method: &str,
-    request: impl Message,
-) -> Option<Reason> {
+async fn stays_open<T>(connection: &mut JoinHandle<T>) -> bool {
+    let closed = timeout(Duration::from_millis(300), connection).await;
+    closed.is_err()
+}
+
+/// Sends one call as etcd's Go client does. Returns the reason if its stream is reset.
+async fn send(client: &SendRequest<Bytes>, method: &str, request: impl Message) -> Option<Reason> {
     let head = ::http::Request::post(format!("http://x/etcdserverpb.{method}"))
         .header("content-type", "application/grpc")
-        .header("user-agent", agent);
+        .header("user-agent", "grpc-go/1.83.0");
     let mut client = client.clone().ready().await.unwrap();
     let (response, mut send) = client.send_request(head.body(()).unwrap(), false).unwrap();
     let mut frame = vec![0];
@@ -74,79 +73,56 @@ fn watch() -> impl Stream<Item = pb::WatchRequest> {
         ..Default::default()
     };
     let request = pb::WatchRequest {
-        request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)),
+        request_union: Some(RequestUnion::CreateRequest(create)),
     };
     stream::iter([request]).chain(stream::pending())
 }
 
-#[tokio::test]
-async fn cut_off_member_refuses_only_quorum_calls() {
-    let served = Served::joined();
-    enter(&served, Serving::CutOff);
-    let refused = Some(Reason::REFUSED_STREAM);
-    assert_eq!(
-        reset_of(&served, GO, "KV/Put", put(b"a", "1")).await,
-        refused
-    );
-    assert_eq!(
-        reset_of(&served, GO, "KV/Range", read(false)).await,
-        refused
-    );
-    assert_eq!(reset_of(&served, GO, "KV/Range", read(true)).await, None);
-    let status = pb::StatusRequest::default();
-    assert_eq!(
-        reset_of(&served, GO, "Maintenance/Status", status).await,
-        None
-    );
-    // These clients would not repeat the call.
-    let python = "grpc-python/1.86.1 grpc-c/55.0.0 (linux; chttp2)";
-    assert_eq!(
-        reset_of(&served, python, "KV/Range", read(false)).await,
-        None
-    );
-    assert_eq!(
-        reset_of(&served, "tonic", "KV/Range", read(false)).await,
-        None
-    );
-    let mut kv = client::kv(channel(served.address()).await);
-    assert_eq!(kv.range(read(true)).await.unwrap().into_inner().count, 0);
+async fn open_watch(served: &Served, needs_leader: bool) -> Streaming<pb::WatchResponse> {
+    let mut request = tonic::Request::new(watch());
+    if needs_leader {
+        let required = "true".parse().unwrap();
+        request.metadata_mut().insert("hasleader", required);
+    }
+
+    let mut watches = client::watch(channel(served.address()).await);
+    let mut responses = watches.watch(request).await.unwrap().into_inner();
+    assert!(responses.message().await.unwrap().unwrap().created);
+    responses
 }
 
 #[tokio::test]
-async fn member_that_is_about_to_be_removed_refuses_a_late_write() {
-    for (phase, reset) in [
-        (Phase::Joined, Some(Reason::REFUSED_STREAM)),
-        (Phase::Stopping, None),
-    ] {
-        let served = Served::joined();
-        served.solo.change(|it| it.phase = phase);
-        enter(&served, Serving::Leaving);
-        assert_eq!(reset_of(&served, GO, "KV/Put", put(b"a", "1")).await, reset);
-        assert_eq!(reset_of(&served, GO, "KV/Range", read(true)).await, None);
+async fn no_call_is_refused_in_any_state() {
+    let served = Served::joined();
+    for state in Serving::ALL {
+        enter(&served, state);
+        let (client, _) = connect(&served).await;
+        assert_eq!(send(&client, "KV/Put", put(b"a", "1")).await, None);
     }
 }
 
 #[tokio::test]
-async fn handshake_waits_while_the_member_is_behind_but_its_status_does_not() {
+async fn handshake_waits_only_while_the_member_cannot_serve_at_all() {
     let served = Served::joined();
-    enter(&served, Serving::Behind);
+    enter(&served, Serving::Starting);
     let mut waiting = patient(&served).await;
+    let (client, _) = connect(&served).await;
     let status = pb::StatusRequest::default();
-    assert_eq!(
-        reset_of(&served, GO, "Maintenance/Status", status).await,
-        None
-    );
-    assert!(
-        timeout(Duration::from_secs(1), waiting.read_u8())
-            .await
-            .is_err()
-    );
-    // A member that is cut off only delays the handshake.
-    for state in [Serving::CutOff, Serving::Serving] {
+    assert_eq!(send(&client, "Maintenance/Status", status).await, None);
+    let waited = timeout(Duration::from_secs(1), waiting.read_u8()).await;
+    assert!(waited.is_err());
+
+    // In these states the handshake is only delayed, because the client may have no other endpoint.
+    for state in [Serving::Behind, Serving::CutOff, Serving::Out] {
         enter(&served, state);
         patient(&served).await.read_u8().await.unwrap();
     }
     waiting.read_u8().await.unwrap();
+
+    served.solo.change(|it| it.resources.sheds_clients = true);
+    let mut waiting = patient(&served).await;
+    let waited = timeout(Duration::from_secs(1), waiting.read_u8()).await;
+    assert!(waited.is_err());
 }
 
 #[tokio::test]
@@ -154,15 +130,18 @@ async fn member_keeps_its_clients_if_redirecting_is_turned_off() {
     let solo = Solo::joined();
     let service = service(&solo, None, |_| {});
     let served = Served::with_service(solo, service, |it| it.redirects_clients = false);
+    let (client, mut connection) = connect(&served).await;
     for state in [Serving::Starting, Serving::Behind, Serving::CutOff] {
         enter(&served, state);
         patient(&served).await.read_u8().await.unwrap();
-        assert_eq!(reset_of(&served, GO, "KV/Put", put(b"a", "1")).await, None);
+        assert_eq!(send(&client, "KV/Put", put(b"a", "1")).await, None);
+        assert!(stays_open(&mut connection).await);
         assert_eq!(http::get(&served, "/readyz").await.status, 503);
     }
+
+    served.solo.change(|it| it.resources.sheds_clients = true);
     enter(&served, Serving::Out);
-    let reset = reset_of(&served, GO, "KV/Put", put(b"a", "2")).await;
-    assert_eq!(reset, Some(Reason::REFUSED_STREAM));
+    connection.await.unwrap().unwrap();
     let mut kv = client::kv(channel(served.address()).await);
     let error = kv.put(put(b"a", "2")).await.unwrap_err();
     assert_eq!(error.code(), tonic::Code::Unavailable);
@@ -171,20 +150,50 @@ async fn member_keeps_its_clients_if_redirecting_is_turned_off() {
 }
 
 #[tokio::test]
-async fn member_that_is_behind_keeps_a_connection_until_it_needs_a_quorum() {
+async fn slow_member_keeps_a_connection_until_it_needs_a_quorum() {
+    for state in [Serving::Behind, Serving::CutOff] {
+        let served = Served::joined();
+        let (old, mut old_connection) = connect(&served).await;
+        assert_eq!(send(&old, "KV/Range", read(true)).await, None);
+        enter(&served, state);
+        assert!(stays_open(&mut old_connection).await);
+
+        for (client, connection) in [(old, old_connection), connect(&served).await] {
+            assert_eq!(send(&client, "KV/Range", read(false)).await, None);
+            connection.await.unwrap().unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn member_with_a_full_volume_sends_clients_away_and_serves_those_that_return() {
     let served = Served::joined();
-    let stream = TcpStream::connect(served.address()).await.unwrap();
-    let (client, connection) = h2::client::handshake(stream).await.unwrap();
-    let mut closed = tokio::spawn(connection);
-    assert_eq!(send(&client, GO, "KV/Range", read(true)).await, None);
-    enter(&served, Serving::Behind);
-    assert!(
-        timeout(Duration::from_millis(500), &mut closed)
-            .await
-            .is_err()
-    );
-    assert_eq!(send(&client, GO, "KV/Range", read(false)).await, None);
-    closed.await.unwrap().unwrap();
+    let mut responses = open_watch(&served, false).await;
+    let (client, connection) = connect(&served).await;
+    assert_eq!(send(&client, "KV/Range", read(true)).await, None);
+
+    served.solo.volume.set_full(true);
+    served.solo.change(|status| {
+        status.resources.others_have_space = true;
+        status.resources.is_full = true;
+        status.serving = Serving::Out;
+    });
+    connection.await.unwrap().unwrap();
+    let ready = http::get(&served, "/readyz?verbose").await;
+    assert_eq!(ready.status, 503);
+
+    while !served.solo.handle.volume().is_short() {
+        tokio::task::yield_now().await;
+    }
+    let mut kv = client::kv(channel(served.address()).await);
+    kv.put(put(b"a", "1")).await.unwrap();
+    assert_eq!(responses.message().await.unwrap().unwrap().events.len(), 1);
+
+    served
+        .solo
+        .change(|it| it.resources.others_have_space = false);
+    let error = kv.put(put(b"a", "2")).await.unwrap_err();
+    assert_eq!(error.code(), tonic::Code::ResourceExhausted);
 }
 
 #[tokio::test]
@@ -207,23 +216,119 @@ async fn waiting_lock_call_outlasts_a_partition_and_leaves_before_a_removal() {
         );
     }
     enter(&served, Serving::Leaving);
-    assert_eq!(
-        waiter.await.err(),
-        Some(crate::service::errors::BEING_REMOVED)
-    );
+    assert_eq!(waiter.await.err(), Some(errors::BEING_REMOVED));
 }
 
 #[tokio::test]
-async fn watch_ends_with_a_resumable_error_when_clients_must_move() {
-    for state in [Serving::Behind, Serving::CutOff, Serving::Leaving] {
+async fn watch_stays_open_unless_it_requires_a_leader_and_the_member_is_cut_off() {
+    let served = Served::joined();
+    let mut plain = open_watch(&served, false).await;
+    let mut strict = open_watch(&served, true).await;
+
+    enter(&served, Serving::Behind);
+    let waited = timeout(Duration::from_millis(300), strict.message()).await;
+    assert!(waited.is_err());
+
+    enter(&served, Serving::CutOff);
+    assert!(strict.message().await.unwrap().unwrap().events.is_empty());
+    let error = strict.message().await.unwrap_err();
+    assert_eq!(error.message(), errors::CUT_OFF.message);
+
+    let mut kv = client::kv(channel(served.address()).await);
+    kv.put(put(b"a", "1")).await.unwrap();
+    assert_eq!(plain.message().await.unwrap().unwrap().events.len(), 1);
+}
+
+#[tokio::test]
+async fn quiet_watch_learns_its_revision_before_it_ends() {
+    let endings: [fn(&Served); 2] = [
+        |served| enter(served, Serving::Leaving),
+        |served| served.shutdown.cancel(),
+    ];
+    for end in endings {
         let served = Served::joined();
-        let mut watches = client::watch(channel(served.address()).await);
-        let mut responses = watches.watch(watch()).await.unwrap().into_inner();
-        assert!(responses.message().await.unwrap().unwrap().created);
-        enter(&served, state);
+        let mut responses = open_watch(&served, false).await;
+        let mut kv = client::kv(channel(served.address()).await);
+        let written = kv.put(put(b"other", "1")).await.unwrap().into_inner();
+        let revision = written.header.unwrap().revision;
+        await_dispatch(&served, revision).await;
+
+        end(&served);
+        let progress = responses.message().await.unwrap().unwrap();
+        assert_eq!(progress.header.unwrap().revision, revision);
+        assert!(progress.events.is_empty() && !progress.canceled);
         let error = responses.message().await.unwrap_err();
-        assert_eq!(error.code(), tonic::Code::Unavailable, "{state:?}");
-        assert!(error.message().contains("use another endpoint"), "{error}");
+        assert_eq!(error.code(), tonic::Code::Unavailable);
+    }
+}
+
+#[tokio::test]
+async fn no_watch_response_names_a_revision_whose_events_are_unsent() {
+    let solo = Solo::joined();
+    let service = service(&solo, None, |it| it.whole_bytes_max = 5000);
+    let client = service.client(quorate_kv::Caller::NODE);
+    let call = client.call(Terms::default());
+    for _ in 0..10 {
+        let put = quorate_kv::Put {
+            key: "a".into(),
+            value: vec![0; 2000].into(),
+            ..Default::default()
+        };
+        call.put(put).await.unwrap();
+    }
+
+    let watch = Watch {
+        start: Revision(2),
+        ..Watch::new(Interval::Key("a".into()))
+    };
+    let stream = call.watch_one(watch).await.unwrap();
+    assert!(stream.next().await.unwrap()[0].events().is_empty());
+    let first_part = stream.next().await.unwrap().remove(0);
+    let last_sent = first_part.events().last().unwrap().event.kv.mod_revision;
+    assert!(last_sent < Revision(11), "the replay has several parts");
+    assert_eq!(first_part.revision, last_sent);
+
+    stream.end(errors::STOPPED);
+    let progress = stream.next().await.unwrap().remove(0);
+    assert!(matches!(progress.news, WatchPayload::Progress));
+    assert_eq!(progress.revision, last_sent);
+    assert_eq!(stream.next().await.unwrap_err(), errors::STOPPED);
+}
+
+/// Waits until the watchers have been given this revision, which a progress response shows.
+async fn await_dispatch(served: &Served, revision: i64) {
+    let progress = pb::WatchRequest {
+        request_union: Some(RequestUnion::ProgressRequest(Default::default())),
+    };
+    let requests = watch().take(1).chain(stream::iter([progress]));
+    let mut watches = client::watch(channel(served.address()).await);
+    let mut responses = watches.watch(requests).await.unwrap().into_inner();
+
+    assert!(responses.message().await.unwrap().unwrap().created);
+    let progress = responses.message().await.unwrap().unwrap();
+    assert_eq!(progress.header.unwrap().revision, revision);
+}
+
+#[tokio::test]
+async fn login_without_a_leader_fails_with_a_text_that_ends_no_watch() {
+    let solo = Solo::joined();
+    let service = service(&solo, None, |it| it.election_ms = 10);
+    solo.change(|status| {
+        status.leader = 0;
+        status.catch_up = CatchUp::Blocked;
+    });
+    let client = service.client(quorate_kv::Caller::UNKNOWN);
+
+    for (needs_leader, expected) in [
+        (false, "etcdserver: no leader; try again"),
+        (true, "etcdserver: no leader"),
+    ] {
+        let call = client.call(Terms {
+            needs_leader,
+            ..Terms::default()
+        });
+        let error = call.authenticate("user", String::new()).await.unwrap_err();
+        assert_eq!(error.message, expected);
     }
 }
 
@@ -233,13 +338,8 @@ async fn watch_that_requires_a_leader_opens_during_an_election() {
     let service = service(&solo, None, |it| it.election_ms = 3_600_000);
     let served = Served::with_service(solo, service, |_| {});
     served.solo.lose_leader();
-    let mut request = tonic::Request::new(watch());
-    let required = "true".parse().unwrap();
-    request.metadata_mut().insert("hasleader", required);
-    let mut watches = client::watch(channel(served.address()).await);
-    let opened = timeout(Duration::from_secs(30), watches.watch(request)).await;
-    let mut responses = opened.unwrap().unwrap().into_inner();
-    assert!(responses.message().await.unwrap().unwrap().created);
+    let opened = timeout(Duration::from_secs(30), open_watch(&served, true)).await;
+    assert!(opened.is_ok());
 }
 
 #[tokio::test]

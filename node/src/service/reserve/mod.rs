@@ -64,7 +64,7 @@ impl Service {
         rejection: Status,
     ) -> Result<Option<Box<Reservation<'_>>>, Status> {
         let may_qualify = rejection.message == errors::NO_SPACE.message
-            && !self.handle.volume().is_short()
+            && !self.handle.lacks_space()
             && GuardedUpdate::of_txn(txn, FeatureLevel::LATEST).is_some();
         if !may_qualify {
             return Err(rejection);

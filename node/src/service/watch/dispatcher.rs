@@ -143,6 +143,7 @@ impl Dispatcher {
                 hub.position = None;
             } else if self.held.lists.is_empty() {
                 // Send progress only if no events are being delayed, so it cannot overtake them.
+                hub.queued = self.delivered;
                 hub.answer_progress(self.delivered, is_tick);
                 if is_tick {
                     self.ticked_ms = now_ms;

@@ -70,6 +70,8 @@ pub enum Next {
 pub struct Hub {
     /// The last revision that was matched against the watchers, or `None` while no dispatcher runs.
     pub position: Option<Revision>,
+    /// A revision up to which every live watcher's events have been queued.
+    pub queued: Revision,
     streams: BTreeMap<u64, Stream>,
     watchers: BTreeMap<u64, Box<Watcher>>,
     groups: Groups,
@@ -135,15 +137,16 @@ impl Hub {
         if !std::mem::take(&mut self.has_unchecked) && !have_changed {
             return;
         }
-        for (number, stream) in &mut self.streams {
+        let mut failed = Vec::new();
+        for (number, stream) in &self.streams {
             match stream.tenancy.as_ref().map(&check) {
-                Some(Some(Err(error))) => {
-                    stream.outbox.error.get_or_insert(error);
-                    self.touched.insert(*number);
-                }
+                Some(Some(Err(error))) => failed.push((*number, error)),
                 Some(None) => self.has_unchecked = true,
                 Some(Some(Ok(()))) | None => {}
             }
+        }
+        for (number, error) in failed {
+            self.end(number, error);
         }
     }
 
@@ -288,6 +291,8 @@ impl Hub {
         };
         if !self.stream(stream).outbox.offer(number, response, bytes) {
             self.fall_behind(number, first);
+        } else if let Some(watcher) = self.watchers.get_mut(&number) {
+            watcher.next = watcher.next.map(|_| Revision(revision.0 + 1));
         }
     }
 
@@ -337,6 +342,9 @@ impl Hub {
             .get_mut(&stream)
             .expect("its handle lives")
             .outbox;
+        if !outbox.last.is_empty() {
+            return Poll::Ready(Ok(Next::Send(std::mem::take(&mut outbox.last))));
+        }
         if let Some(error) = &outbox.error {
             return Poll::Ready(Err(error.clone()));
         }
@@ -452,10 +460,32 @@ impl Hub {
         }
     }
 
+    /// Ends a stream. Each watcher first learns how far it has come, so that its client does not
+    /// resume from an older revision, which may be compacted.
+    pub fn end(&mut self, stream: u64, error: Status) {
+        let Stream { outbox, ids, .. } = &self.streams[&stream];
+        if outbox.error.is_some() {
+            return;
+        }
+
+        let unsent = outbox.first_unsent();
+        let progress = ids.iter().filter_map(|(&id, number)| {
+            let watcher = self.watchers.get(number)?;
+            let revision = match unsent.get(number) {
+                Some(first) => Revision(first.0 - 1),
+                None => self.queued.max(Revision(watcher.next?.0 - 1)),
+            };
+            let news = WatchPayload::Progress;
+            (watcher.watch.start <= revision).then_some(WatchResponse { id, revision, news })
+        });
+        let progress = progress.collect();
+
+        self.stream(stream).outbox.end(progress, error);
+    }
+
     pub fn fail(&mut self, error: &Status) {
-        for (number, stream) in &mut self.streams {
-            stream.outbox.error.get_or_insert_with(|| error.clone());
-            self.touched.insert(*number);
+        for stream in Vec::from_iter(self.streams.keys().copied()) {
+            self.end(stream, error.clone());
         }
     }
 }

@@ -6,7 +6,7 @@ use super::types::WatchResponse;
 use crate::service::budget::{Held, SMALL_BYTES};
 use crate::service::errors::{self, Status};
 use quorate_kv::Revision;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::task::Waker;
 
 /// The maximum bytes of queued events per stream, including those shared with other streams. Beyond
@@ -53,6 +53,8 @@ pub struct Outbox {
     events: Held,
     /// Why the stream has ended.
     pub error: Option<Status>,
+    /// The responses that precede the error. No item is sent any more.
+    pub last: Vec<WatchResponse>,
     pub waker: Option<Waker>,
 }
 
@@ -63,6 +65,7 @@ impl Outbox {
             notices,
             events,
             error: None,
+            last: Vec::new(),
             waker: None,
         }
     }
@@ -140,6 +143,28 @@ impl Outbox {
             Some(bytes) if responses.is_empty() => Taken::NeedsRoom(bytes),
             _ => Taken::Responses(responses),
         }
+    }
+
+    /// Returns the first revision that is still queued, for each watcher that has one.
+    pub fn first_unsent(&self) -> BTreeMap<u64, Revision> {
+        let unsent = self.items.iter().rev().filter_map(|item| match item {
+            Item::Events {
+                watcher, response, ..
+            } => Some((*watcher, response.events().first()?.event.kv.mod_revision)),
+            Item::Replay(replay) => Some((replay.watcher, replay.from)),
+            Item::Notice(_) => None,
+        });
+        unsent.collect()
+    }
+
+    /// Ends the stream with its queued notices, then `progress`, and then `error`.
+    pub fn end(&mut self, progress: Vec<WatchResponse>, error: Status) {
+        let notices = self.items.drain(..).filter_map(|item| match item {
+            Item::Notice(response) => Some(response),
+            Item::Events { .. } | Item::Replay(_) => None,
+        });
+        self.last = notices.chain(progress).collect();
+        self.error = Some(error);
     }
 
     pub fn pending_events(&self) -> usize {

@@ -67,6 +67,7 @@ impl Call<'_> {
             let position = dispatcher.delivered;
             spawn("watch", || dispatcher.run()).map_err(|_| errors::TOO_MANY_REQUESTS)?;
             hub.position = Some(position);
+            hub.queued = position;
         }
         let held = [&client.watching, &client.watching, &client.events].map(Share::nothing);
         let number = hub.open(Stream::new(held, service.now_ms()));
@@ -185,6 +186,12 @@ impl WatchStream {
         service.with_hub(|hub| hub.cancel(self.number, id, current));
     }
 
+    /// Makes the stream fail with `error`, after a [`WatchPayload::Progress`] for each watcher.
+    pub fn end(&self, error: Status) {
+        let service = &self.client.service;
+        service.with_hub(|hub| hub.end(self.number, error));
+    }
+
     /// Requests a [`WatchPayload::Progress`], sent once all watchers reach the current revision.
     pub fn request_progress(&self) {
         let service = &self.client.service;
@@ -224,18 +231,20 @@ impl WatchStream {
                 Next::Send(responses) => (responses, Lists::default()),
                 Next::AwaitRoom(bytes) => {
                     // Release the reservation: the caller charges the response once it is encoded.
-                    drop(
-                        unsent
-                            .wait(bytes)
-                            .await
-                            .ok_or(errors::WATCH_WITHOUT_MEMORY)?,
-                    );
-                    granted_bytes = bytes;
+                    match unsent.wait(bytes).await {
+                        Some(_) => granted_bytes = bytes,
+                        None => self.end(errors::WATCH_WITHOUT_MEMORY),
+                    }
                     continue;
                 }
                 Next::Replay(replay, watch, to) => {
-                    let (response, lists) = self.replay(replay, watch, to, takes_pieces).await?;
-                    (Vec::from_iter(response), lists)
+                    match self.replay(replay, watch, to, takes_pieces).await {
+                        Ok((response, lists)) => (Vec::from_iter(response), lists),
+                        Err(error) => {
+                            self.end(error);
+                            continue;
+                        }
+                    }
                 }
             };
             if responses.is_empty() {
@@ -309,7 +318,8 @@ impl WatchStream {
         };
         let has_events = !events.is_empty();
         let is_wanted = (service.hub.lock()).replayed(self.number, replay, through, has_events);
-        let revision = to;
+        // Clients and proxies resume after this revision, so it must not cover later events.
+        let revision = through;
         let events = events.into();
         let news = WatchPayload::Events { events, fragment };
         let response = WatchResponse { id, revision, news };

@@ -5,7 +5,7 @@ use crate::RequestError;
 use crate::core::input::Input;
 use crate::peer::{LeaseQuestion, PeerMessage};
 use crate::reply::{Answer, Reply};
-use quorate_raft::{AppendOutcome, Envelope, LogIndex, Message, ReadId};
+use quorate_raft::{AppendOutcome, Envelope, LogIndex, MemberId, Message, ReadId, Term};
 
 fn follower() -> TestCore {
     let mut lone = TestCore::of(3, 1 << 20);
@@ -81,6 +81,50 @@ fn lease_renewal_succeeds_once_a_read_barrier_confirms_the_leader() {
     let (mut lone, mut answer, round) = renewed();
     confirm(&mut lone, 2, round);
     assert_eq!(answer.try_recv(), Ok(Some(9000)));
+}
+
+#[test]
+fn lease_renewal_does_not_wait_for_entries_that_this_member_lacks() {
+    let (mut lone, mut answer, read) = renewed();
+    let floor = Some(LogIndex(1000));
+    lone.hear_raft(lone.peers[0], 2, Message::ReadIndexResponse { read, floor });
+    assert_eq!(answer.try_recv(), Ok(Some(9000)));
+}
+
+#[test]
+fn leader_applies_what_it_has_committed_before_it_renews_a_lease() {
+    let mut lone = TestCore::elected();
+    let peer = lone.peers[0];
+    let replies = |lone: &mut TestCore| {
+        let sent = lone.core.take_effects().send.into_iter();
+        sent.filter(|(_, it)| matches!(it, PeerMessage::LeasesReply { .. }))
+            .count()
+    };
+
+    let last = lone.core.raft.last().index;
+    let commits = PeerMessage::Raft(Envelope {
+        from: MemberId(peer),
+        to: lone.core.raft.id(),
+        term: Term(2),
+        message: Message::AppendResponse {
+            outcome: AppendOutcome::Matched { last },
+        },
+    });
+    let asks = PeerMessage::Leases {
+        term: Term(2),
+        call: 1,
+        questions: Vec::new(),
+    };
+    let messages = vec![commits, asks];
+    lone.core.input(Input::Messages {
+        from: peer,
+        messages,
+    });
+    lone.core.collect();
+    assert_eq!(replies(&mut lone), 0);
+
+    lone.core.apply(&mut |_, _| {}).unwrap();
+    assert_eq!(replies(&mut lone), 1);
 }
 
 #[test]

@@ -220,7 +220,7 @@ pub fn running<T>(
     let shared = Arc::new(Shared {
         turns: Arc::default(),
         status: ArcSwap::from_pointee(core.status()),
-        serving: tokio::sync::watch::Sender::new(core.status().serving),
+        serving: tokio::sync::watch::Sender::new(core.status().serving_and_clients()),
         reader: ArcSwapOption::empty(),
         boot_nonce: 1,
         applied: Notify::new(),

@@ -1,0 +1,44 @@
+//! Tests that pings decide whether a connection behind a proxy is dead.
+
+use super::*;
+use quorate_support::relay::{Link, Relay};
+
+/// Connects member 1 to member 2 through a relay.
+fn relayed() -> (Peer, Peer, Relay) {
+    let mut a = Peer::start();
+    let mut b = Peer::start();
+    a.identify(1, 7);
+    b.identify(2, 7);
+    // The receiver limits its confirmations by this clock.
+    let clock = Arc::downgrade(&b.recorder);
+    std::thread::spawn(move || {
+        while let Some(recorder) = clock.upgrade() {
+            recorder.now_ms.fetch_add(50, Ordering::Relaxed);
+            std::thread::sleep(Duration::from_millis(50)); // the tick of that clock
+        }
+    });
+
+    let relay = Relay::start(0, b.address.port(), Link::Open).unwrap();
+    let urls = vec![format!("http://{}", relay.endpoint())];
+    a.transport.set_peers(&BTreeMap::from([(2, urls)])).unwrap();
+    a.wait_for_entries_connection(2);
+    (a, b, relay)
+}
+
+#[test]
+fn connection_that_a_proxy_keeps_open_is_closed_when_it_delivers_nothing() {
+    let (a, b, relay) = relayed();
+
+    relay.set(Link::Frozen);
+    wait::until("the connection to close", Duration::from_secs(30), || {
+        a.transport.connection(2).is_none()
+    })
+    .unwrap();
+
+    relay.set(Link::Open);
+    a.wait_for_entries_connection(2);
+    assert!(
+        b.recorder.state.lock().delivered.is_empty(),
+        "pings stay in the transport"
+    );
+}
