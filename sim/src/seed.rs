@@ -46,8 +46,10 @@ impl Edition {
     pub const SWITCH: Self = Self(14);
     /// Adds the faults and drills that reach the rarest marks.
     pub const RARE_PATHS: Self = Self(15);
+    /// Adds clients that give up, proxies, and the drill for clients that are rarely active.
+    pub const QUIET_CLIENTS: Self = Self(16);
     /// The edition of a seed that names none.
-    pub const LATEST: Self = Self::RARE_PATHS;
+    pub const LATEST: Self = Self::QUIET_CLIENTS;
 }
 
 impl Default for Edition {

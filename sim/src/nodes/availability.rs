@@ -2,7 +2,8 @@
 //! healthy.
 //!
 //! Writes, reads and keep-alives must succeed on every healthy member within five election timeouts
-//! of the last fault. No member may report that it serves while it does not.
+//! of the last fault. Keep-alives must also succeed on a member that lags. No member may report that
+//! it serves while it does not.
 
 use super::history::Request;
 use super::machine::Machine;
@@ -250,6 +251,9 @@ impl Drill {
                     self.expect_by(world, machine, check, deadline_ms);
                 }
             }
+        }
+        if self.fault == Fault::SlowLink && self.is_upgraded {
+            self.expect_by(world, &self.victim, Check::KeepAlive, deadline_ms);
         }
         world.run_for(ELECTION_MS + ELECTION_MS / 2)?;
         for machine in healthy.filter(|_| self.fault != Fault::FullLinks) {

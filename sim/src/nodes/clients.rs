@@ -17,8 +17,7 @@ use quorate_kv::{
     RangeResult, Revision, Txn, TxnOp,
 };
 use quorate_node::client::{Client, Terms};
-use quorate_node::sim::{self as service, Code, Movable, Piece, Status, errors};
-use quorate_raft::mark;
+use quorate_node::sim::{self as service, Code, Piece, Status, errors};
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::OnceLock;
@@ -70,7 +69,9 @@ fn run(world: &World, number: u64, tape: &mut Tape) {
         let value = format!("{number}-{count}+{padding}");
         let request = draw(&mut Tape::new(intent), options, &seen, value);
         room = room.saturating_sub(padding * request.written().len() as u64);
-        let answer = call(world, machine, request);
+        let is_impatient = options.has_impatient_clients && tape.chance(500);
+        let timeout = is_impatient.then(|| Duration::from_millis(tape.between(1, 2000)));
+        let answer = call_within(world, machine, request, timeout);
         if !answer.is_success() || tape.chance(200) {
             machine = world.any_machine(tape);
         }
@@ -161,24 +162,29 @@ fn draw(tape: &mut Tape, options: &Options, seen: &Keys, value: String) -> Reque
 
 /// Sends a request to one member, and records the response.
 pub fn call(world: &World, machine: &Machine, request: Request) -> Answer {
+    call_within(world, machine, request, None)
+}
+
+/// Like [`call`], for a client that gives up after `timeout`.
+pub fn call_within(
+    world: &World,
+    machine: &Machine,
+    request: Request,
+    timeout: Option<Duration>,
+) -> Answer {
     if machine.status().is_none() {
         return Answer::Refused("connection refused".to_owned());
     }
     let began_ns = world.threads.now_ns();
     let sent = request.clone();
     let caller = machine.caller.lock().clone();
-    let answer = machine.serve(|service| async move {
+    let answer = machine.serve(move |service| async move {
         let client = service.client(caller);
-        let movable = Movable::default();
-        match answer_call(client.call(Terms::default()).movable(&movable), sent).await {
-            Ok(answer) => answer,
-            // A real client repeats such a call, so it must never take effect.
-            Err(error) if movable.is_sent_away(&service, &error) => {
-                mark!("serving: a call is sent away");
-                Answer::Refused(error.message.into_owned())
-            }
-            Err(error) => failure(&error),
-        }
+        let answer = match timeout {
+            Some(timeout) => service.within(timeout, answer(&client, sent)).await,
+            None => answer(&client, sent).await,
+        };
+        answer.unwrap_or_else(|error| failure(&error))
     });
     let answer = answer.unwrap_or_else(|| Answer::Unknown("no response".to_owned()));
     world.calls.lock().push(Call {
@@ -228,10 +234,7 @@ pub fn failure(error: &Status) -> Answer {
 }
 
 pub async fn answer(client: &Client, request: Request) -> Result<Answer, Status> {
-    answer_call(client.call(Terms::default()), request).await
-}
-
-async fn answer_call(call: service::Call<'_>, request: Request) -> Result<Answer, Status> {
+    let call = client.call(Terms::default());
     Ok(match request {
         Request::Put {
             keys,

@@ -37,7 +37,14 @@ pub struct Watched {
     pub heard: Vec<Heard>,
 }
 
+/// No client writes this key, and its watchers do not ask for progress notifications.
+pub const QUIET_KEY: &str = "kquiet";
+
 impl Watched {
+    pub fn is_quiet(&self) -> bool {
+        self.key.as_deref() == Some(QUIET_KEY)
+    }
+
     /// Returns the revision at which a client would resume after this many responses.
     pub fn next_after(&self, responses: usize) -> i64 {
         match self.heard[..responses].last() {

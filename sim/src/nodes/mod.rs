@@ -14,7 +14,8 @@
 //! the store (`revisions`). So are the restores of `backups`.
 //!
 //! Some promises hold only in a healthy cluster. Drills check them after healing: `failover`,
-//! `availability`, `removal`, `fast_clocks`, `last_upload`, `no_space`, `rot` and `lost_segment`.
+//! `availability`, `quiet_clients`, `removal`, `fast_clocks`, `last_upload`, `no_space`, `rot` and
+//! `lost_segment`.
 
 mod admin;
 mod availability;
@@ -43,6 +44,7 @@ mod observer;
 mod options;
 mod permissions;
 mod plain_calls;
+mod quiet_clients;
 mod removal;
 mod revisions;
 mod rot;
@@ -216,6 +218,10 @@ fn run_drills(world: &Arc<World>, backups: Option<&Backups>) -> Result<(), Viola
         world.observer.show_repeats();
         availability::drill(world)?;
         world.observer.skip_repeats();
+        heal()?;
+    }
+    if world.options.has_quiet_drill {
+        quiet_clients::drill(world)?;
         heal()?;
     }
     if world.options.has_removal_drill {

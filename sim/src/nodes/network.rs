@@ -20,6 +20,8 @@ use std::time::Duration;
 
 /// The bytes in flight in one direction at which a writer blocks.
 const WINDOW_BYTES: usize = 256 << 10;
+/// On a slow link, a write arrives in pieces of this size.
+const PACKET_BYTES: usize = 1400;
 /// The interval between checks for lost connections.
 const LOOK: Duration = Duration::from_millis(250);
 /// How long a lookup waits for a silent DNS server.
@@ -47,6 +49,8 @@ struct State {
     powered_off: BTreeSet<IpAddr>,
     /// Whether bits are occasionally flipped in the data that is sent.
     corrupts: bool,
+    /// Whether a proxy acknowledges all packets, so that no socket times out.
+    is_proxied: bool,
     /// The bytes per second that each connection carries to these machines.
     rates: BTreeMap<IpAddr, u64>,
     hosts: BTreeMap<String, IpAddr>,
@@ -126,6 +130,7 @@ impl SimNetwork {
                 rejects: BTreeSet::new(),
                 powered_off: BTreeSet::new(),
                 corrupts: false,
+                is_proxied: false,
                 rates: BTreeMap::new(),
                 hosts: BTreeMap::new(),
                 dns: Dns::Works,
@@ -144,6 +149,10 @@ impl SimNetwork {
 
     pub fn cut(&self, from: IpAddr, to: IpAddr) {
         self.state.lock().cuts.insert((from, to));
+    }
+
+    pub fn set_proxied(&self, is_proxied: bool) {
+        self.state.lock().is_proxied = is_proxied;
     }
 
     pub fn add_host(&self, name: String, address: IpAddr) {
@@ -446,12 +455,14 @@ impl End {
         let arrives_ns = self.network.threads.now_ns() + self.network.latency_ns();
         // Data never arrives before data that was sent earlier.
         let before_ns = sent.pieces.back().map_or(0, |(arrives_ns, _)| *arrives_ns);
+        let mut due_ns = arrives_ns.max(before_ns).max(sent.held_ns);
         let to = self.connection.machines[1 - self.side];
-        let piece = (
-            arrives_ns.max(before_ns).max(sent.held_ns) + self.network.transmission_ns(to, count),
-            self.network.carry(&bytes[..count]),
-        );
-        sent.pieces.push_back(piece);
+        let is_slow = self.network.transmission_ns(to, count) > 0;
+        let carried = self.network.carry(&bytes[..count]);
+        for packet in carried.chunks(if is_slow { PACKET_BYTES } else { count }) {
+            due_ns += self.network.transmission_ns(to, packet.len());
+            sent.pieces.push_back((due_ns, packet.to_vec()));
+        }
         sent.bytes += count;
         sent.has_timed_out |= sent.times_out && arrives_ns < sent.held_ns;
         self.connection.wake.notify_all();
@@ -524,7 +535,8 @@ impl Socket for End {
     }
 
     fn set_silence_max(&self, silence: Duration) -> io::Result<()> {
-        self.connection.wires.lock().sent[self.side].silence_ns_max = Some(nanos(silence));
+        let limit = (!self.network.state.lock().is_proxied).then_some(nanos(silence));
+        self.connection.wires.lock().sent[self.side].silence_ns_max = limit;
         Ok(())
     }
 

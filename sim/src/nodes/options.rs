@@ -97,6 +97,12 @@ pub struct Options {
     pub has_clock_drill: bool,
     /// Whether a fault is held in place in the healed cluster, whose majority must keep serving.
     pub has_availability_drill: bool,
+    /// Whether a quiet watcher, a slow renewer or a client that gave up meets a partition.
+    pub has_quiet_drill: bool,
+    /// Whether clients give up some of their requests early.
+    pub has_impatient_clients: bool,
+    /// Whether a proxy acknowledges all packets, so that no socket times out.
+    pub has_proxies: bool,
     /// Whether clients write under the `NOSPACE` alarm in the healed cluster.
     pub has_space_drill: bool,
     /// Whether every voter is damaged at the end of the run.
@@ -160,6 +166,9 @@ const KINDS: &[Kind<Options>] = kinds! {
     "operator-faults": operator_faults = 0;
     "operator": operator = false;
     "availability-drill": has_availability_drill = false;
+    "quiet-drill": has_quiet_drill = false;
+    "impatient-clients": has_impatient_clients = false;
+    "proxies": has_proxies = false;
     "abandon-drill": has_abandon_drill = false;
     "segment-drill": has_segment_drill = false;
     "rot-drill": has_rot_drill = false;
@@ -321,6 +330,12 @@ impl Options {
         }
         if self.edition >= Edition::SWITCH && self.seed % SWITCH_EVERY == SWITCH_REMAINDER {
             self.draw_switch_run(tape);
+        }
+        if self.edition >= Edition::QUIET_CLIENTS {
+            self.has_impatient_clients = tape.chance(400);
+            self.has_quiet_drill = self.has_availability_drill && tape.chance(600);
+            // An older version relies on the timeouts of its sockets.
+            self.has_proxies = self.has_levels && self.upgrades_ms == 0 && tape.chance(300);
         }
     }
 

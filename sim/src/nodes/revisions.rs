@@ -33,15 +33,21 @@ pub fn follow(world: &World, tape: &mut Tape) {
         let last = copy_from(world, machine);
         if last > 1 && tape.chance(world.options.compactions) {
             let revision = tape.between(1, 2 * last.cast_unsigned()).cast_signed();
-            let compact = Compact {
-                revision: Revision(revision.min(last)),
-                physical: false,
-            };
-            world.compactions.lock().insert(compact.revision.0);
-            // The compaction may fail if the revision is already compacted or there is no leader.
-            machine.ask(move |client| async move {
-                client.call(Terms::default()).compact(compact).await.is_ok()
-            });
+            compact(world, machine, revision.min(last));
         }
     }
+}
+
+/// Requests a compaction at a revision that has been copied.
+pub fn compact(world: &World, machine: &Machine, revision: i64) {
+    let compact = Compact {
+        revision: Revision(revision),
+        physical: false,
+    };
+    world.compactions.lock().insert(revision);
+
+    // The compaction may fail if the revision is already compacted or there is no leader.
+    machine.ask(move |client| async move {
+        client.call(Terms::default()).compact(compact).await.is_ok()
+    });
 }

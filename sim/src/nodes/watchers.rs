@@ -2,7 +2,7 @@
 //!
 //! Each client runs a few watchers on one stream. It stays on one member for a few seconds, and
 //! then resumes from the same revisions on the next. Clients sometimes read slowly, and they
-//! request progress notifications.
+//! request progress notifications. A stream ends as the server would end it.
 
 use super::clients::{answer, entry, interval};
 use super::guarantees::{Change, Heard, Watched};
@@ -17,7 +17,7 @@ use quorate_base::env::sim::Tape;
 use quorate_base::env::{Clock, Rng, within};
 use quorate_kv::{Event, Revision};
 use quorate_node::client::Terms;
-use quorate_node::sim::{Piece, Watch, WatchPayload, WatchResponse};
+use quorate_node::sim::{Piece, Watch, WatchPayload, WatchResponse, errors};
 use quorate_raft::mark;
 use std::sync::Arc;
 use std::time::Duration;
@@ -92,12 +92,13 @@ pub fn session(
     record.lock().extend(watchers.clone());
     let prefix = tenant.map(|name| stored(name, "")).unwrap_or_default();
     let caller = tenant.map_or_else(|| machine.caller.lock().clone(), caller);
-    machine.serve(move |service| async move {
+    machine.serve_for(Duration::from_millis(ms), move |service| async move {
         let client = service.client(caller);
         if !prefix.is_empty() {
             // A linearizable read ensures that the member knows the keyspace and enforces auth.
             answer(&client, Request::read_all(0, false)).await.ok()?;
         }
+        let ended = client.call(Terms::default()).open_stream(true).ok()?;
         let stream = client.call(Terms::default()).watch().ok()?;
         let mut tape = Tape::new(seed);
         for watched in &watchers {
@@ -109,7 +110,7 @@ pub fn session(
                 ..
             } = *watched;
             let start = Revision(start);
-            let progress_notify = tape.chance(500);
+            let progress_notify = tape.chance(500) && !watched.is_quiet();
             let key = watched
                 .key
                 .as_ref()
@@ -148,12 +149,21 @@ pub fn session(
                 if ms > 100 && tape.chance(100) {
                     clock.timer(Duration::from_millis(tape.below(2000))).await;
                 }
-                if tape.chance(200) {
+                if tape.chance(200) && !watchers[0].is_quiet() {
                     stream.request_progress();
                 }
             }
         };
-        within::<Option<()>>(&*clock, Duration::from_millis(ms), listen).await
+        let end = async {
+            let why = within(&*clock, Duration::from_millis(ms), ended).await;
+            stream.end(why.unwrap_or(errors::STOPPED));
+            std::future::pending::<Option<()>>().await
+        };
+        tokio::select! {
+            biased;
+            never = end => never,
+            ended = listen => ended,
+        }
     });
     world.watched.lock()[ours].to_vec()
 }
@@ -181,6 +191,11 @@ fn note(
             let is_late = matches!(heard, Heard::Compacted(_)) && watched.heard.len() > 1;
             mark!("watch: overtaken by a compaction", is_late);
             watched.heard.push(heard.clone());
+            // Some clients resume after the header, so it is checked like a progress notification.
+            let next = watched.next_after(watched.heard.len());
+            if matches!(heard, Heard::Events(_)) && response.revision.0 >= next {
+                watched.heard.push(Heard::Progress(response.revision.0));
+            }
         }
     }
     Some(())

@@ -69,6 +69,7 @@ impl World {
         mut tape: Tape,
     ) -> Arc<Self> {
         let network = SimNetwork::new(threads, tape.next_u64(), options.latency_us * 1000);
+        network.set_proxied(options.has_proxies);
         let spares = if options.changes_ms > 0 { 2 } else { 0 };
         let machines = (0..options.voters + spares).map(|number| {
             let machine = Machine::new(

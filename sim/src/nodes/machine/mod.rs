@@ -420,20 +420,37 @@ impl Machine {
         &self,
         call: impl FnOnce(Arc<Service>) -> F + Send + 'static,
     ) -> Option<T> {
+        self.serve_for(Duration::ZERO, call)
+    }
+
+    /// Like [`Machine::serve`], for a call that is expected to last for `duration`.
+    pub fn serve_for<T: Send + 'static, F: Future<Output = T>>(
+        &self,
+        duration: Duration,
+        call: impl FnOnce(Arc<Service>) -> F + Send + 'static,
+    ) -> Option<T> {
         let source = self
             .program
             .lock()
             .as_ref()
             .and_then(|program| program.source.clone());
         match source {
-            Some(source) => self.serve_admin(|service| source.route(service, call))?,
-            None => self.serve_admin(call),
+            Some(source) => self.run_call(duration, |service| source.route(service, call))?,
+            None => self.run_call(duration, call),
         }
     }
 
     /// Like [`Machine::serve`], on the admin port, which never leads to etcd.
     pub fn serve_admin<T: Send + 'static, F: Future<Output = T>>(
         &self,
+        call: impl FnOnce(Arc<Service>) -> F + Send + 'static,
+    ) -> Option<T> {
+        self.run_call(Duration::ZERO, call)
+    }
+
+    fn run_call<T: Send + 'static, F: Future<Output = T>>(
+        &self,
+        duration: Duration,
         call: impl FnOnce(Arc<Service>) -> F + Send + 'static,
     ) -> Option<T> {
         let service = self.node()?.service;
@@ -443,7 +460,7 @@ impl Machine {
             // Ignore a send error, because the caller may have timed out.
             let _ = answer.send(wait(call(service)));
         });
-        wait_for(&mut answered, CALL_TIMEOUT)?.ok()
+        wait_for(&mut answered, duration + CALL_TIMEOUT)?.ok()
     }
 
     /// Like [`Machine::serve`], with a client that has this machine's default `caller`.
