@@ -190,6 +190,11 @@ fn data_in_disk_format_6_opens_without_loss() {
 }
 
 #[test]
+fn data_written_by_release_0_3_0_opens_without_loss() {
+    cluster_opens_in_full("release-0.3.0");
+}
+
+#[test]
 fn current_disk_format_has_a_test_fixture() {
     assert!(
         fixtures::ALL

@@ -14,7 +14,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 /// The name and the on-disk format of each fixture. Add new ones at the end.
-pub const ALL: [(&str, u32); 8] = [
+pub const ALL: [(&str, u32); 9] = [
     ("format-1", 1),
     ("format-2", 2),
     ("format-3", 3),
@@ -23,6 +23,7 @@ pub const ALL: [(&str, u32); 8] = [
     ("format-5", 5),
     ("release-0.2.0", 5),
     ("format-6", 6),
+    ("release-0.3.0", 6),
 ];
 
 /// Returns the path of an archive.
