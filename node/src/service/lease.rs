@@ -110,9 +110,9 @@ impl Call<'_> {
             None => Box::pin(self.renew_through_log(id)).await?,
         };
 
-        // The caller may have lost its permission in the meantime.
-        let latest = self.client.reader(asked)?.revision();
-        if ttl.is_none() {
+        // The caller may have lost its permission in the meantime, or the lease may have ended.
+        let (latest, remains) = self.client.reader(asked).map(local)?;
+        if ttl.is_none() || lease.is_some() && remains.is_none() {
             return Ok((latest, None));
         }
         service.metrics.server.leases_renewed.inc();

@@ -74,6 +74,16 @@ impl Store {
         }
     }
 
+    /// Returns whether a lease belongs to a keyspace that is moving. Its time then counts in the
+    /// cluster that takes the keyspace, so it must not be renewed here.
+    pub fn is_lease_paused(&self, id: LeaseId) -> bool {
+        let has_moves = self.shared.keyspaces.load().moving().len() > 0;
+        has_moves
+            && self
+                .lease(id, None)
+                .is_ok_and(|lease| self.is_paused(lease))
+    }
+
     fn is_paused(&self, lease: Lease) -> bool {
         lease.owner != 0
             && self

@@ -200,12 +200,17 @@ impl Core {
 
     fn answer_leases(&mut self, term: Term, questions: Vec<LeaseQuestion>) -> Vec<Option<u64>> {
         let now_ms = self.time.ms();
-        let mut timers = self.own_timers(term);
+        if self.own_timers(term).is_none() {
+            return vec![None; questions.len()];
+        }
+
         let answer = |LeaseQuestion { id, renews }| {
-            if renews {
-                timers.as_mut()?.renew(LeaseId(id), now_ms)
-            } else {
-                timers.as_ref()?.remaining_ms(LeaseId(id), now_ms)
+            let id = LeaseId(id);
+            let timers = self.leases.timers.as_mut()?;
+            match renews {
+                true if self.store.is_lease_paused(id) => None,
+                true => timers.renew(id, now_ms),
+                false => timers.remaining_ms(id, now_ms),
             }
         };
         questions.into_iter().map(answer).collect()
@@ -252,7 +257,12 @@ impl Core {
     fn ask_leader(&mut self, leader: u64, questions: Vec<LeaseQuestion>, replies: Vec<LeaseReply>) {
         let term = self.raft.term();
         let (passed, barrier) = Reply::channel();
-        self.reads.add_confirmation(passed, self.time.ms());
+        // A leader of an older version relies on this member to check the lease afterward.
+        match self.leads() || self.speaks(leader, 8) {
+            true => self.reads.add_confirmation(passed, self.time.ms()),
+            false => self.reads.add(passed, self.time.ms()),
+        }
+
         let call = self.own.next_counter();
         let asked = LeaseBatch {
             term,

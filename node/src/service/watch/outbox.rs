@@ -2,7 +2,7 @@
 //!
 //! Must not know: which events a watcher wants.
 
-use super::types::WatchResponse;
+use super::types::{WatchPayload, WatchResponse};
 use crate::service::budget::{Held, SMALL_BYTES};
 use crate::service::errors::{self, Status};
 use quorate_kv::Revision;
@@ -163,6 +163,9 @@ impl Outbox {
             Item::Notice(response) => Some(response),
             Item::Events { .. } | Item::Replay(_) => None,
         });
+        // A queued progress notification can cover events that are dropped here.
+        let notices = notices.filter(|it| !matches!(it.news, WatchPayload::Progress));
+
         self.last = notices.chain(progress).collect();
         self.error = Some(error);
     }
@@ -190,9 +193,32 @@ fn bytes_beside(response: &WatchResponse, bytes: usize, neighbor: Option<&Item>)
 mod tests {
     use super::*;
     use crate::service::budget::{Budget, Share};
-    use crate::service::watch::types::{SharedEvent, WatchPayload};
+    use crate::service::watch::types::SharedEvent;
     use quorate_kv::{Event, KeyValue};
     use std::sync::Arc;
+
+    #[test]
+    fn ended_stream_sends_no_progress_that_was_queued_after_unsent_events() {
+        let share = Share::for_test(&Budget::for_test(usize::MAX));
+        let mut outbox = Outbox::new(share.nothing(), share.nothing());
+        let notice = |revision, news| WatchResponse {
+            id: 0,
+            revision: Revision(revision),
+            news,
+        };
+        outbox.push(notice(9, WatchPayload::Created));
+        outbox.items.push_back(Item::Replay(Replay {
+            watcher: 1,
+            from: Revision(5),
+            to: Some(Revision(9)),
+        }));
+        outbox.push(notice(9, WatchPayload::Progress));
+        assert_eq!(outbox.first_unsent(), [(1, Revision(5))].into());
+
+        outbox.end(vec![notice(4, WatchPayload::Progress)], errors::STOPPED);
+        let revisions = Vec::from_iter(outbox.last.iter().map(|it| it.revision.0));
+        assert_eq!(revisions, [9, 4]);
+    }
 
     #[test]
     fn memory_of_an_event_shared_by_watchers_is_counted_once_until_sent() {

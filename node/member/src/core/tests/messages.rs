@@ -3,7 +3,7 @@
 use super::fixture::TestCore;
 use crate::RequestError;
 use crate::core::input::Input;
-use crate::peer::{LeaseQuestion, PeerMessage};
+use crate::peer::{Capabilities, LeaseQuestion, PeerMessage};
 use crate::reply::{Answer, Reply};
 use quorate_raft::{AppendOutcome, Envelope, LogIndex, MemberId, Message, ReadId, Term};
 
@@ -59,7 +59,10 @@ fn queued_read_starts_as_soon_as_the_current_read_index_round_completes() {
 
 /// Returns a follower whose lease keep-alive was answered, but still awaits its ReadIndex round.
 fn renewed() -> (TestCore, Answer<Option<u64>>, ReadId) {
-    let mut lone = follower();
+    renewed_on(follower())
+}
+
+fn renewed_on(mut lone: TestCore) -> (TestCore, Answer<Option<u64>>, ReadId) {
     let (reply, mut answer) = Reply::channel();
     let id = 7;
     let renews = true;
@@ -85,10 +88,21 @@ fn lease_renewal_succeeds_once_a_read_barrier_confirms_the_leader() {
 
 #[test]
 fn lease_renewal_does_not_wait_for_entries_that_this_member_lacks() {
-    let (mut lone, mut answer, read) = renewed();
-    let floor = Some(LogIndex(1000));
-    lone.hear_raft(lone.peers[0], 2, Message::ReadIndexResponse { read, floor });
-    assert_eq!(answer.try_recv(), Ok(Some(9000)));
+    for (protocol, expected) in [(8, Some(Some(9000))), (7, None)] {
+        let mut lone = follower();
+        let leader = lone.peers[0];
+        lone.core.set_connected([(leader, 0)].into());
+        let capabilities = Capabilities::latest().speaking(protocol);
+        lone.core
+            .set_capabilities([(leader, capabilities)].into_iter());
+        lone.turn();
+        lone.take_sent();
+
+        let (mut lone, mut answer, read) = renewed_on(lone);
+        let floor = Some(LogIndex(1000));
+        lone.hear_raft(leader, 2, Message::ReadIndexResponse { read, floor });
+        assert_eq!(answer.try_recv().ok(), expected, "protocol {protocol}");
+    }
 }
 
 #[test]
