@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest c082dffe00a617ac. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest aa23d4db9dcdc824. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -456,8 +456,8 @@ spec:
           severity: critical
       - alert: QuorateVolumeFull
         annotations:
-          description: Only {{ $value | humanize1024 }}B is free. The member rejects writes
-            with NOSPACE, and still serves reads and deletes. Expand the volume.
+          description: Only {{ $value | humanize1024 }}B is free. Writes are rejected
+            with NOSPACE unless the other members have space. Expand the volume.
           runbook_url: docs/runbook.md#quoratevolumefull
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
             }} has a full volume.

@@ -214,7 +214,7 @@ impl Handle {
         &self.shared.volume
     }
 
-    /// Returns whether this member's volume is nearly full, and the others are no quorum with space.
+    /// Returns whether this member's volume is nearly full, and no quorum of others has space.
     pub fn lacks_space(&self) -> bool {
         self.shared.lacks_space()
     }

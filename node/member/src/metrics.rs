@@ -148,7 +148,7 @@ families! {
         pub memory_state_limit_bytes: gauge "quorate_memory_state_limit_bytes"
             "Memory for the key index, leases, users and roles on the smallest member. Writes are rejected above it.";
         pub volume_reserve_bytes: gauge "quorate_volume_reserve_bytes"
-            "Reserved bytes on the volume. Writes are rejected when less than this is free.";
+            "Reserved bytes on the volume. The volume counts as full when less than this is free.";
         pub settings_reloads: counter_vec "quorate_settings_reloads_total" ["result"]
             "Reloads of the settings file, by result.";
         pub server_id: gauge_vec "etcd_server_id" ["server_id"]

@@ -100,7 +100,8 @@ impl Service {
                 in_use_bytes,
                 quota_bytes,
             } => in_use_bytes >= quota_bytes / 10 * 9,
-            Shortage::Disk { .. } | Shortage::Memory(_) | Shortage::Process { .. } => true,
+            Shortage::Disk { .. } => self.handle.lacks_space(),
+            Shortage::Memory(_) | Shortage::Process { .. } => true,
         };
         let shortage = self
             .shortage_for(1)

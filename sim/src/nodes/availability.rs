@@ -2,8 +2,8 @@
 //! healthy.
 //!
 //! Writes, reads and keep-alives must succeed on every healthy member within five election timeouts
-//! of the last fault. Keep-alives must also succeed on a member that lags. No member may report that
-//! it serves while it does not.
+//! of the last fault. Keep-alives must also succeed on a member that lags. No member may report
+//! that it serves while it does not.
 
 use super::history::Request;
 use super::machine::Machine;

@@ -341,7 +341,7 @@ groups:
           severity: critical
         annotations:
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has a full volume.
-          description: Only {{ $value | humanize1024 }}B is free. The member rejects writes with NOSPACE, and still serves reads and deletes. Expand the volume.
+          description: Only {{ $value | humanize1024 }}B is free. Writes are rejected with NOSPACE unless the other members have space. Expand the volume.
           runbook_url: docs/runbook.md#quoratevolumefull
       - alert: QuorateVolumeNearlyFull
         expr: |

@@ -77,7 +77,7 @@ impl Proposals {
         );
     }
 
-    /// Returns the first unsent commands, up to `bytes_max` but at least one if any is still wanted.
+    /// Returns the first unsent commands, up to `bytes_max` but at least one if any is wanted.
     /// A leader passes `proposed_ms`, in ms since 1970, which is written into each command.
     pub fn unsent(&mut self, bytes_max: usize, proposed_ms: Option<u64>) -> Vec<(u64, Arc<[u8]>)> {
         let mut bytes = 0;

@@ -17,8 +17,7 @@ use std::time::Duration;
 pub(super) const PING: &[u8] = &[number::KEEP_ALIVE];
 /// The sender pings after this long without a confirmation.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
-/// The shortest time between two confirmations. It is below the ping interval, so every ping gets
-/// one.
+/// The shortest time between two confirmations of other data than pings.
 const CONFIRMATION_MS: u64 = 200;
 
 /// Returns whether a peer sends confirmations, and reads them.
@@ -72,8 +71,14 @@ impl<'a> Confirmations<'a> {
 
     /// Confirms that data has arrived, unless that was done recently.
     pub fn confirm(&mut self, now_ms: u64) {
-        if let Some(mut stream) = self.stream.filter(|_| now_ms >= self.next_ms) {
+        if now_ms >= self.next_ms {
             self.next_ms = now_ms + CONFIRMATION_MS;
+            self.confirm_now();
+        }
+    }
+
+    pub fn confirm_now(&self) {
+        if let Some(mut stream) = self.stream {
             // The sender may have exited, and its last messages must still be read.
             let _ = stream.write_all(&[0]);
         }

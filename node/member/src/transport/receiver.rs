@@ -569,6 +569,7 @@ fn receive_batches(
             let frame = reader.next_frame()?;
             bytes += HEADER_BYTES + frame.len();
             if frame == PING {
+                confirmations.confirm_now();
                 break;
             }
             let message = PeerMessage::decode(frame)?;

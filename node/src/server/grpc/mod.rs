@@ -164,8 +164,8 @@ fn shape(rpc: Rpc) -> Option<Shape> {
     }
 }
 
-/// Returns whether a call ends when its client cancels it, so that it leaves its queue and its write
-/// cannot return later. Administrative calls with several steps finish.
+/// Returns whether a call ends when its client cancels it, so that it leaves its queue and its
+/// write cannot return later. Administrative calls with several steps finish.
 fn is_cancelable(rpc: Rpc) -> bool {
     let is_single_write = matches!(
         rpc,

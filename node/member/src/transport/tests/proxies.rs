@@ -9,14 +9,6 @@ fn relayed() -> (Peer, Peer, Relay) {
     let mut b = Peer::start();
     a.identify(1, 7);
     b.identify(2, 7);
-    // The receiver limits its confirmations by this clock.
-    let clock = Arc::downgrade(&b.recorder);
-    std::thread::spawn(move || {
-        while let Some(recorder) = clock.upgrade() {
-            recorder.now_ms.fetch_add(50, Ordering::Relaxed);
-            std::thread::sleep(Duration::from_millis(50)); // the tick of that clock
-        }
-    });
 
     let relay = Relay::start(0, b.address.port(), Link::Open).unwrap();
     let urls = vec![format!("http://{}", relay.endpoint())];
