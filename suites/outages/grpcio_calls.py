@@ -7,6 +7,7 @@ Requests and responses stay encoded, so no generated code is needed.
 import asyncio
 import base64
 import json
+import os
 import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -88,6 +89,9 @@ async def main() -> None:
             tasks.pop(number).cancel()
         else:
             tasks[number] = loop.create_task(make_call(channels[order["channel"]], order))
+
+    # The open calls have no reader any more, so there is nothing to shut down in order.
+    os._exit(0)
 
 
 if __name__ == "__main__":

@@ -80,6 +80,8 @@ type figures struct {
 	LateFailures      int `json:"late failures"`
 	Reconnections     int `json:"reconnections"`
 	RecoveryMs        int `json:"milliseconds to recover"`
+	// OutageMs is the time from the last fault to the heal.
+	OutageMs int `json:"milliseconds of outage"`
 	// CloseCalls counts the leases that survived with less than closeCall to spare.
 	CloseCalls int `json:"close calls"`
 	// Errors has the first distinct errors.

@@ -175,6 +175,7 @@ func (o *outage) report() {
 	byName := map[string]*figures{}
 	for _, client := range o.clients {
 		counted := client.count()
+		counted.OutageMs = int(o.healed.Sub(o.lastFault).Milliseconds())
 		byName[client.name] = counted
 		total.FailedRequests += counted.FailedRequests
 		total.LateFailures += counted.LateFailures

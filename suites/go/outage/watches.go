@@ -57,7 +57,9 @@ type watcher struct {
 	// createdAt is the topic's latest revision when a watch without a start revision was created.
 	createdAt int64
 	seen      map[int64]bool
-	hasEnded  bool
+	// isOpen is set from the creation of a watch until its end.
+	isOpen   bool
+	hasEnded bool
 }
 
 func startWatch(i *instance, described activityPlan) activity {
@@ -103,6 +105,7 @@ func (w *watcher) follow(created func()) {
 }
 
 func (w *watcher) receive(received update) {
+	w.isOpen = true
 	for _, revision := range received.revisions {
 		w.seen[revision] = true
 		w.next = max(w.next, revision+1)
@@ -118,13 +121,16 @@ func (w *watcher) end(err error) {
 	w.note(err)
 
 	var compacted compactedError
-	if errors.As(err, &compacted) {
+	isCompacted := errors.As(err, &compacted)
+	if isCompacted {
 		w.next = compacted.oldest
 	}
 
 	// A watch that requires a leader has asked to end when its member has none.
-	wasRequested := w.described.RequiresLeader && strings.Contains(err.Error(), "leader")
-	w.hasEnded = w.hasEnded || !wasRequested
+	hasNoLeader := strings.Contains(err.Error(), "no leader") || strings.Contains(err.Error(), "is cut off")
+	wasRequested := w.described.RequiresLeader && hasNoLeader
+	w.hasEnded = w.hasEnded || isCompacted || w.isOpen && !wasRequested
+	w.isOpen = false
 }
 
 func (w *watcher) progress() progress {

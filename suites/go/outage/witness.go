@@ -24,7 +24,8 @@ import (
 )
 
 const (
-	busyInterval = 250 * time.Millisecond
+	// busyInterval equals REQUEST_INTERVAL_MS in suites/src/outages/scenario.rs, which the margins use.
+	busyInterval = 500 * time.Millisecond
 	// patience is how long a small call may take before the next member is tried as well.
 	patience       = 300 * time.Millisecond
 	importPatience = 3 * time.Second

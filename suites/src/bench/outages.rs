@@ -21,8 +21,8 @@ const CASES: [(&str, bool, bool); 4] = [
     ("follower, TLS", false, true),
     ("leader, TLS", true, true),
 ];
-/// The share of etcd's failed requests that may fail while the members notice a fault.
-const EARLY_SHARE: f64 = 0.1;
+/// The share of etcd's failed requests that may fail if the goal allows any.
+const FAILED_SHARE: f64 = 0.1;
 
 /// What the client may lose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +30,8 @@ enum Goal {
     Nothing,
     /// The members need time to notice the fault, so requests may fail in its first seconds.
     EarlyRequests,
+    /// The client returns to the faulty member now and then, so a few later requests fail too.
+    FewRequests,
     /// Only the client can notice the fault.
     Anything,
 }
@@ -43,7 +45,7 @@ const fn describe(event: Event) -> (&'static str, Goal) {
         Event::RestartWithoutDns => ("a DNS outage with a restart", Goal::Nothing),
         Event::ResetConnections => ("reset peer connections", Goal::Nothing),
         Event::SilentConnections => ("silent peer connections", Goal::Nothing),
-        Event::Partition => ("a partition of 30 s", Goal::EarlyRequests),
+        Event::Partition => ("a partition of 30 s", Goal::FewRequests),
         Event::StalledDisk => ("a stalled disk, and another restart", Goal::EarlyRequests),
         Event::Freeze => ("a host frozen for 30 s", Goal::Anything),
         Event::FreezeWithPings => ("a frozen host, with client pings", Goal::Anything),
@@ -83,7 +85,8 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
 fn missed(goal: Goal, ours: Losses, failed_on_etcd: f64) -> impl Iterator<Item = String> {
     let [failed, late, leases, events, leader_events] = ours;
     let (may_fail, late) = match goal {
-        Goal::EarlyRequests => (EARLY_SHARE * failed_on_etcd, late),
+        Goal::EarlyRequests => (FAILED_SHARE * failed_on_etcd, late),
+        Goal::FewRequests => (FAILED_SHARE * failed_on_etcd, 0.0),
         Goal::Nothing | Goal::Anything => (0.0, 0.0),
     };
 
@@ -161,12 +164,17 @@ mod tests {
 
     #[test]
     fn outage_goal_decides_which_losses_count_as_a_miss() {
-        let goals = [Goal::Nothing, Goal::EarlyRequests, Goal::Anything];
+        let goals = [
+            Goal::Nothing,
+            Goal::EarlyRequests,
+            Goal::FewRequests,
+            Goal::Anything,
+        ];
         let misses = |losses| goals.map(|goal| missed(goal, losses, 100.0).count());
-        assert_eq!(misses([0.0; 5]), [0, 0, 0]);
-        assert_eq!(misses([10.0, 0.0, 0.0, 0.0, 0.0]), [1, 0, 0]);
-        assert_eq!(misses([11.0, 0.0, 0.0, 0.0, 0.0]), [1, 1, 0]);
-        assert_eq!(misses([0.0, 0.0, 0.0, 0.0, 1.0]), [1, 1, 0]);
-        assert_eq!(misses([9.0, 1.0, 1.0, 1.0, 0.0]), [3, 3, 0]);
+        assert_eq!(misses([0.0; 5]), [0, 0, 0, 0]);
+        assert_eq!(misses([10.0, 0.0, 0.0, 0.0, 0.0]), [1, 0, 0, 0]);
+        assert_eq!(misses([11.0, 0.0, 0.0, 0.0, 0.0]), [1, 1, 1, 0]);
+        assert_eq!(misses([0.0, 0.0, 0.0, 0.0, 1.0]), [1, 1, 1, 0]);
+        assert_eq!(misses([9.0, 1.0, 1.0, 1.0, 0.0]), [3, 3, 2, 0]);
     }
 }

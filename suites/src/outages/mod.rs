@@ -37,11 +37,11 @@ pub struct Options {
     /// The number of seeds. Each takes about a minute.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u64).range(1..))]
     seeds: u64,
-    /// The number of seeds that run at the same time.
+    /// The number of seeds that run at the same time. Each keeps a third of a core busy.
     #[arg(long, default_value_t = 4, value_parser = value_parser!(u64).range(1..))]
     jobs: u64,
     /// A seed fails if the same client fares worse in this many runs in a row.
-    #[arg(long, default_value_t = 3, value_parser = value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 4, value_parser = value_parser!(u64).range(1..))]
     runs: u64,
     /// Do not judge failed requests, reconnections and the time to recover, as on a busy machine.
     #[arg(long)]

@@ -174,10 +174,6 @@ impl Route {
             Self::AllMembers | Self::Balancer => members,
         }
     }
-
-    pub const fn carries(self, library: Library) -> bool {
-        !matches!((self, library), (Self::Proxy(_), Library::Gateway))
-    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -211,6 +207,42 @@ pub const REQUEST_INTERVAL_MS: u64 = 500;
 /// How long a client with [`Activity::Retries`] waits for a put.
 pub const RETRY_TIMEOUT_MS: u64 = 1000;
 
+impl Client {
+    /// Returns whether it keeps making calls that need a quorum or a leader.
+    pub fn needs_quorum(self) -> bool {
+        match self.activity {
+            Activity::Watch {
+                requires_leader, ..
+            } => requires_leader,
+            Activity::Replay | Activity::Nothing => false,
+            // The Go client's session renews the lease of a waiter.
+            Activity::AwaitLock => self.library == Library::Go,
+            Activity::Lease { .. } | Activity::HoldLock { .. } => true,
+            Activity::Requests { .. } | Activity::Retries => true,
+        }
+    }
+
+    /// Returns how many connections its copies have. Only the Go client connects to every endpoint.
+    pub const fn connections(self, members: usize) -> usize {
+        match (self.library, self.route) {
+            (Library::Go, Route::AllMembers) => members * self.route.copies(members),
+            _ => self.route.copies(members),
+        }
+    }
+
+    /// Returns whether this client works on a healthy etcd.
+    pub fn is_possible(self, security: Security) -> bool {
+        let renews = matches!(
+            self.activity,
+            Activity::Lease { .. } | Activity::HoldLock { .. }
+        );
+        // grpc-proxy has no JSON gateway, and it renews leases without the client's token.
+        let defeats_proxy =
+            self.library == Library::Gateway || renews && security == Security::Password;
+        !(matches!(self.route, Route::Proxy(_)) && defeats_proxy)
+    }
+}
+
 impl Round {
     /// Returns the clients that are compared one by one.
     pub fn clients(&self) -> &[Client] {
@@ -218,6 +250,21 @@ impl Round {
             Load::Steady { .. } => &[],
             Load::Clients(clients) => clients,
         }
+    }
+
+    /// Returns for how long links are cut or slow.
+    pub fn network_fault_ms(&self) -> u64 {
+        let mut is_faulty = false;
+        let mut total = 0;
+        for step in &self.steps {
+            match step {
+                Step::Cut(_) | Step::Throttle { .. } => is_faulty = true,
+                Step::Reconnect => is_faulty = false,
+                Step::Wait { ms } if is_faulty => total += ms,
+                _ => {}
+            }
+        }
+        total
     }
 
     pub fn faults(&self) -> usize {

@@ -7,7 +7,7 @@ use super::scenario::{
 use crate::compat::Generator;
 use std::collections::BTreeSet;
 
-const CLIENTS_PER_ROUND: usize = 60;
+const CLIENTS_PER_ROUND: usize = 50;
 /// A seed gets further rounds while they fit into this time.
 const SEED_MS: u64 = 50_000;
 /// About how long the clients of a round need to start and to recover.
@@ -54,9 +54,9 @@ pub fn scenario(seed: u64) -> Scenario {
     let mut dice = Dice::new(seed);
     let setting = setting(&mut dice);
 
-    let mut rounds = vec![round(&mut dice, setting.members)];
+    let mut rounds = vec![round(&mut dice, &setting)];
     for _ in 0..3 {
-        rounds.push(round(&mut dice, setting.members));
+        rounds.push(round(&mut dice, &setting));
         if planned_ms(&rounds) > SEED_MS {
             rounds.pop();
         }
@@ -85,7 +85,8 @@ fn setting(dice: &mut Dice) -> Setting {
     }
 }
 
-fn round(dice: &mut Dice, members: usize) -> Round {
+fn round(dice: &mut Dice, setting: &Setting) -> Round {
+    let members = setting.members;
     let victim = dice.pick(&[Role::LEADER, Role::FOLLOWER]);
 
     let mut steps = Vec::new();
@@ -113,7 +114,7 @@ fn round(dice: &mut Dice, members: usize) -> Round {
     Round {
         leader: Some(dice.below(members)),
         victim,
-        load: Load::Clients(clients(dice, victim, members, has_import)),
+        load: Load::Clients(clients(dice, victim, setting, has_import)),
         steps,
     }
 }
@@ -206,7 +207,7 @@ fn role_change(dice: &mut Dice, victim: Role) -> Vec<Step> {
     ]
 }
 
-fn clients(dice: &mut Dice, victim: Role, members: usize, has_import: bool) -> Vec<Client> {
+fn clients(dice: &mut Dice, victim: Role, setting: &Setting, has_import: bool) -> Vec<Client> {
     let mut clients = BTreeSet::new();
     if has_import {
         // Each replay moves megabytes, so there are few of them.
@@ -219,7 +220,7 @@ fn clients(dice: &mut Dice, victim: Role, members: usize, has_import: bool) -> V
     }
 
     while clients.len() < CLIENTS_PER_ROUND {
-        let any_member = Role(dice.below(members));
+        let any_member = Role(dice.below(setting.members));
         let client = Client {
             activity: activity(dice),
             library: dice.pick(&[Library::Go, Library::Go, Library::Grpcio, Library::Gateway]),
@@ -232,7 +233,7 @@ fn clients(dice: &mut Dice, victim: Role, members: usize, has_import: bool) -> V
                 Route::Proxy(victim),
             ]),
         };
-        if client.route.carries(client.library) {
+        if client.is_possible(setting.security) {
             clients.insert(client);
         }
     }

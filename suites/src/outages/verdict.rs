@@ -2,7 +2,9 @@
 //!
 //! `docs/internals/benchmarking.md` gives the reasons for the margins.
 
-use super::scenario::{Activity, Client, REQUEST_INTERVAL_MS, RETRY_TIMEOUT_MS, Round, Scenario};
+use super::scenario::{
+    Activity, Client, Cut, REQUEST_INTERVAL_MS, RETRY_TIMEOUT_MS, Round, Scenario, Step,
+};
 use anyhow::{Context, Result};
 use serde_json::Value;
 use std::fmt;
@@ -11,8 +13,13 @@ use std::fmt;
 const CHANCE_MS: u64 = 2000;
 /// A count or a time may also exceed etcd's by this fraction of it.
 const SHARE: u64 = 4;
-/// How often a client may reconnect in each fault: to leave a member, and to return to it.
+/// How often each connection may be replaced in a fault: to leave a member, and to return to it.
 const RECONNECTIONS_PER_FAULT: u64 = 2;
+/// A member that is cut off or behind closes each connection that makes a call which needs a
+/// quorum, and delays the next handshake by this time.
+const HANDSHAKE_DELAY_MS: u64 = 500;
+/// The figure that has the time from the last fault to the end of the outage.
+const OUTAGE: &str = "milliseconds of outage";
 
 /// Something that is counted for each client. Less is better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,10 +80,25 @@ pub struct Harm {
     pub errors: Vec<String>,
 }
 
+/// Returns how often a client may reconnect, because members steer it to the others.
+fn reconnections(client: &Client, round: &Round, members: usize) -> u64 {
+    let connections = client.connections(members) as u64;
+    let moves = round.faults() as u64 * connections * RECONNECTIONS_PER_FAULT;
+    if !client.needs_quorum() {
+        return moves;
+    }
+
+    let affected = match round.steps.contains(&Step::Cut(Cut::All)) {
+        true => connections,
+        false => client.route.copies(members) as u64,
+    };
+    moves + affected * round.network_fault_ms() / HANDSHAKE_DELAY_MS
+}
+
 /// Returns the highest figure on Quorate that is not worse than the client's figures on etcd.
 fn limit(
     measure: Measure,
-    on_etcd: &Value,
+    [on_quorate, on_etcd]: [&Value; 2],
     client: &Client,
     round: &Round,
     members: usize,
@@ -88,18 +110,26 @@ fn limit(
         Activity::Retries => RETRY_TIMEOUT_MS + REQUEST_INTERVAL_MS,
         _ => REQUEST_INTERVAL_MS,
     };
-    let by_chance = faults * copies * CHANCE_MS.div_ceil(interval_ms);
+    // These are the requests of one copy, or the events of its watch, in the time that chance adds.
+    let by_chance = faults * CHANCE_MS.div_ceil(interval_ms);
 
     let margin = match measure {
+        // If etcd lets a write return, chance decides how many copies it hits.
+        Measure::OverwrittenValues if theirs > 0 => copies,
         Measure::EndedWatches | Measure::OverwrittenValues => 0,
         // If etcd misses events too, their number depends on when its watch was replaced.
-        Measure::MissedEvents if theirs > 0 => theirs / SHARE + 2 * by_chance,
+        Measure::MissedEvents if theirs > 0 => theirs / SHARE + copies * by_chance,
         Measure::MissedEvents => 0,
         Measure::LostLeases | Measure::LostLocks => figure(on_etcd, "close calls")?,
         Measure::FailedRequests if client.activity == Activity::Nothing => 0,
-        Measure::FailedRequests => theirs / SHARE + by_chance,
-        Measure::Reconnections => theirs / SHARE + faults * copies * RECONNECTIONS_PER_FAULT,
-        Measure::Recovery => theirs / SHARE + CHANCE_MS,
+        // A fault that fails few requests on etcd has not reached all copies.
+        Measure::FailedRequests => theirs / SHARE + theirs.clamp(by_chance, copies * by_chance),
+        Measure::Reconnections => theirs / SHARE + reconnections(client, round, members),
+        // etcd needs seconds to stop, so its clients are without their member for longer.
+        Measure::Recovery => {
+            let lead = figure(on_etcd, OUTAGE)?.saturating_sub(figure(on_quorate, OUTAGE)?);
+            theirs / SHARE + CHANCE_MS + lead
+        }
     };
     Ok(theirs + margin)
 }
@@ -122,7 +152,15 @@ pub fn compare(
 
             for &measure in measures {
                 let found = figure(ours, measure.name())?;
-                if found > limit(measure, theirs, client, round, scenario.setting.members)? {
+                if found
+                    > limit(
+                        measure,
+                        [ours, theirs],
+                        client,
+                        round,
+                        scenario.setting.members,
+                    )?
+                {
                     harms.push(Harm {
                         round: index,
                         client: *client,
@@ -166,7 +204,7 @@ impl fmt::Display for Harm {
 
 #[cfg(test)]
 mod tests {
-    use super::super::scenario::{Library, Load, Role, Route, Step};
+    use super::super::scenario::{Library, Load, Role, Route};
     use super::super::seed;
     use super::*;
     use serde_json::json;
@@ -196,7 +234,7 @@ mod tests {
 
     /// Returns the figures of one round, in which all but the given ones are zero.
     fn figures(client: Client, given: &[(&str, u64)]) -> [Value; 1] {
-        let mut figures = json!({"close calls": 0});
+        let mut figures = json!({"close calls": 0, OUTAGE: 0});
         for measure in all_measures() {
             figures[measure.name()] = json!(0);
         }
@@ -230,10 +268,37 @@ mod tests {
     fn counts_and_times_have_their_stated_margins() {
         assert_eq!(first_worse(ON_LEADER, Measure::FailedRequests, 0), 5);
         assert_eq!(first_worse(ON_LEADER, Measure::FailedRequests, 40), 55);
-        assert_eq!(first_worse(BALANCED, Measure::FailedRequests, 0), 13);
+        assert_eq!(first_worse(BALANCED, Measure::FailedRequests, 0), 5);
+        assert_eq!(first_worse(BALANCED, Measure::FailedRequests, 40), 63);
         assert_eq!(first_worse(ON_LEADER, Measure::Reconnections, 0), 3);
         assert_eq!(first_worse(ON_LEADER, Measure::Recovery, 4000), 7001);
-        assert_eq!(first_worse(ON_LEADER, Measure::MissedEvents, 20), 34);
+        assert_eq!(first_worse(ON_LEADER, Measure::MissedEvents, 20), 30);
+        assert_eq!(first_worse(BALANCED, Measure::OverwrittenValues, 1), 5);
+    }
+
+    #[test]
+    fn only_a_client_that_needs_a_quorum_may_reconnect_throughout_a_partition() {
+        let mut round = scenario(ON_LEADER).rounds.remove(0);
+        let wait = Step::Wait { ms: 10_000 };
+        let cut = Step::Cut(Cut::Member(Role::LEADER));
+        round.steps = vec![wait, Step::Fault, cut, wait, Step::Reconnect, wait];
+        let watcher = Client {
+            activity: Activity::Watch {
+                is_busy: true,
+                requires_leader: false,
+            },
+            ..ON_LEADER
+        };
+
+        assert_eq!(reconnections(&ON_LEADER, &round, 3), 22);
+        assert_eq!(reconnections(&watcher, &round, 3), 2);
+    }
+
+    #[test]
+    fn shorter_outage_counts_toward_the_recovery() {
+        let ours = [(Measure::Recovery.name(), 5000), (OUTAGE, 1000)];
+        assert_eq!(harms(ON_LEADER, &ours, &[(OUTAGE, 4000)]), []);
+        assert_eq!(harms(ON_LEADER, &ours, &[(OUTAGE, 3999)]).len(), 1);
     }
 
     #[test]
