@@ -127,6 +127,11 @@ const PARTS: &[Part] = &[
         commands: &["xtask drills --seed $SEED --seconds 1800"],
     },
     Part {
+        name: "outages",
+        about: "Compares clients on Quorate and on etcd under the faults of 100 new seeds",
+        commands: &["xtask outages --seed $SEED --seeds 100 --jobs 3"],
+    },
+    Part {
         name: "locks",
         about: "Takes one lock 2,000 times under faults, also with etcd's Go client",
         commands: &["xtask locks"],
