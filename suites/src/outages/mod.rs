@@ -26,7 +26,7 @@ use quorate_support::{cluster, shell, wait};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use tools::Tools;
-use verdict::{Harm, Measure};
+use verdict::Harm;
 
 /// Options of `cargo xtask outages`.
 #[derive(Args)]
@@ -43,9 +43,9 @@ pub struct Options {
     /// A seed fails if the same client fares worse in this many runs in a row.
     #[arg(long, default_value_t = 4, value_parser = value_parser!(u64).range(1..))]
     runs: u64,
-    /// Do not judge failed requests, reconnections and the time to recover, as on a busy machine.
+    /// Judge no counts, times or expired leases, which a slow binary or a busy machine changes.
     #[arg(long)]
-    losses_only: bool,
+    untimed: bool,
     /// Print the schedule of each seed, and run nothing.
     #[arg(long)]
     list: bool,
@@ -54,7 +54,7 @@ pub struct Options {
 struct Comparison {
     quorate: PathBuf,
     tools: Tools,
-    measures: Vec<Measure>,
+    is_timed: bool,
     runs: u64,
 }
 
@@ -68,14 +68,10 @@ pub fn run(options: &Options) -> Result<()> {
     }
 
     shell::output("unshare", &["--net", "true"]).context("the outages need root")?;
-    let mut measures = Measure::LOSSES.to_vec();
-    if !options.losses_only {
-        measures.extend(Measure::COUNTS_AND_TIMES);
-    }
     let comparison = Comparison {
         quorate: std::path::absolute(cluster::quorate()?.program)?,
         tools: Tools::install()?,
-        measures,
+        is_timed: !options.untimed,
         runs: options.runs,
     };
 
@@ -179,6 +175,6 @@ impl Comparison {
 
         let figures = selection.play(&stores, &self.tools)?;
         let scenario = seed::scenario(seed);
-        verdict::compare(&scenario, &self.measures, &figures[0], &figures[1])
+        verdict::compare(&scenario, self.is_timed, &figures[0], &figures[1])
     }
 }

@@ -35,16 +35,26 @@ pub enum Measure {
 }
 
 impl Measure {
-    /// The measures of what a client loses. They do not depend on the speed of the machine.
-    pub const LOSSES: [Self; 5] = [
+    const ALL: [Self; 8] = [
         Self::EndedWatches,
         Self::MissedEvents,
         Self::LostLeases,
         Self::LostLocks,
         Self::OverwrittenValues,
+        Self::FailedRequests,
+        Self::Reconnections,
+        Self::Recovery,
     ];
-    pub const COUNTS_AND_TIMES: [Self; 3] =
-        [Self::FailedRequests, Self::Reconnections, Self::Recovery];
+
+    /// Returns whether a slow binary or a busy machine can make this figure of a client worse.
+    fn depends_on_speed(self, client: &Client) -> bool {
+        match self {
+            Self::EndedWatches | Self::MissedEvents | Self::OverwrittenValues => false,
+            // A holder must renew its lease in time, but a waiter's lease outlasts the round.
+            Self::LostLocks => client.activity != Activity::AwaitLock,
+            Self::LostLeases | Self::FailedRequests | Self::Reconnections | Self::Recovery => true,
+        }
+    }
 
     /// Returns the name in the clients' figures.
     pub const fn name(self) -> &'static str {
@@ -134,10 +144,11 @@ fn limit(
     Ok(theirs + margin)
 }
 
-/// Compares the figures of each round that both stores have played.
+/// Compares the figures of each round that both stores have played. Unless `is_timed` is set, it
+/// leaves out those that depend on speed.
 pub fn compare(
     scenario: &Scenario,
-    measures: &[Measure],
+    is_timed: bool,
     on_quorate: &[Value],
     on_etcd: &[Value],
 ) -> Result<Vec<Harm>> {
@@ -150,7 +161,8 @@ pub fn compare(
             let errors = ours["errors"].as_array().into_iter().flatten();
             let errors = errors.filter_map(Value::as_str).map(str::to_owned);
 
-            for &measure in measures {
+            let is_judged = |it: &Measure| is_timed || !it.depends_on_speed(client);
+            for measure in Measure::ALL.into_iter().filter(is_judged) {
                 let found = figure(ours, measure.name())?;
                 if found
                     > limit(
@@ -219,10 +231,6 @@ mod tests {
         ..ON_LEADER
     };
 
-    fn all_measures() -> Vec<Measure> {
-        [&Measure::LOSSES[..], &Measure::COUNTS_AND_TIMES].concat()
-    }
-
     /// Returns three members with one client and one fault.
     fn scenario(client: Client) -> Scenario {
         let mut scenario = seed::scenario(0);
@@ -235,7 +243,7 @@ mod tests {
     /// Returns the figures of one round, in which all but the given ones are zero.
     fn figures(client: Client, given: &[(&str, u64)]) -> [Value; 1] {
         let mut figures = json!({"close calls": 0, OUTAGE: 0});
-        for measure in all_measures() {
+        for measure in Measure::ALL {
             figures[measure.name()] = json!(0);
         }
         for (name, value) in given {
@@ -246,7 +254,7 @@ mod tests {
 
     fn harms(client: Client, ours: &[(&str, u64)], theirs: &[(&str, u64)]) -> Vec<Harm> {
         let [ours, theirs] = [ours, theirs].map(|given| figures(client, given));
-        compare(&scenario(client), &all_measures(), &ours, &theirs).unwrap()
+        compare(&scenario(client), true, &ours, &theirs).unwrap()
     }
 
     /// Returns the lowest figure that counts as worse than etcd's.
@@ -258,7 +266,7 @@ mod tests {
 
     #[test]
     fn one_loss_that_etcd_avoids_is_worse() {
-        for measure in Measure::LOSSES {
+        for &measure in &Measure::ALL[..5] {
             assert_eq!(first_worse(BALANCED, measure, 0), 1, "{measure:?}");
         }
         assert_eq!(first_worse(BALANCED, Measure::EndedWatches, 2), 3);
@@ -329,8 +337,25 @@ mod tests {
     }
 
     #[test]
+    fn untimed_comparison_judges_only_what_speed_cannot_change() {
+        let judged = |activity| {
+            let client = Client {
+                activity,
+                ..ON_LEADER
+            };
+            let ours = figures(client, &Measure::ALL.map(|it| (it.name(), 9999)));
+            let harms = compare(&scenario(client), false, &ours, &figures(client, &[]));
+            Vec::from_iter(harms.unwrap().iter().map(|harm| harm.measure.name()))
+        };
+
+        let always = ["ended watches", "missed events", "overwritten values"];
+        assert_eq!(judged(Activity::HoldLock { ttl_s: 10 }), always);
+        assert!(judged(Activity::AwaitLock).contains(&"lost locks"));
+    }
+
+    #[test]
     fn client_without_figures_is_an_error() {
         let ours = figures(BALANCED, &[]);
-        assert!(compare(&scenario(ON_LEADER), &Measure::LOSSES, &ours, &ours).is_err());
+        assert!(compare(&scenario(ON_LEADER), true, &ours, &ours).is_err());
     }
 }
