@@ -357,7 +357,7 @@ pub struct Resources {
     pub smallest: Option<(u64, ResourceReport)>,
     /// The members whose disks are stalled, which may include this one.
     pub stalled: Vec<u64>,
-    /// Whether the other voters are a quorum with free space, so that writes do not need this disk.
+    /// Whether a quorum of the other voters last reported free space, even if some are down now.
     pub others_have_space: bool,
     /// Whether only this member lacks space, which makes it [`Serving::Out`].
     pub is_full: bool,

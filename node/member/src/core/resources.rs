@@ -146,7 +146,7 @@ impl Core {
                 100 * buffered / limits.log_bytes
             },
             others_wait_ms: self.others_wait_ms(),
-            is_only_full_one: is_short && self.others_have_space(),
+            is_only_full_one: is_short && self.others_have_space(|id| self.report_of(id)),
             is_behind: self.is_behind(),
         };
         let decision =
@@ -253,10 +253,10 @@ impl Core {
         self.report_of(id).is_some_and(|it| !it.is_disk_short) && !self.has_stalled_disk(id)
     }
 
-    fn others_have_space(&self) -> bool {
-        let has_space = |MemberId(id)| {
-            id != self.id() && self.report_of(id).is_some_and(|it| !it.is_disk_short)
-        };
+    /// Returns whether the other voters are a quorum with free space, according to these reports.
+    fn others_have_space(&self, report_of: impl Fn(u64) -> Option<ResourceReport>) -> bool {
+        let has_space =
+            |MemberId(id)| id != self.id() && report_of(id).is_some_and(|it| !it.is_disk_short);
         quorum::agrees(self.raft.membership(), has_space)
     }
 
@@ -287,6 +287,8 @@ impl Core {
         let leader = self.raft.leader().map(|it| it.0);
         let leader = leader.filter(|id| *id == us || self.speaks(*id, 6));
         let of_leader = leader.and_then(|id| self.report_of(id));
+        // The restart of a member with space must not make a full one reject writes.
+        let last_report = |id| self.report_of(id).or(reports.get(&id).map(|(_, it)| *it));
         let now = Resources {
             awaits_turn: of_leader.is_some_and(|it| it.rewriter != us),
             smallest: smallest.map(|(id, (_, report))| (*id, *report)),
@@ -295,7 +297,7 @@ impl Core {
                 .copied()
                 .filter(|id| self.has_stalled_disk(*id))
                 .collect(),
-            others_have_space: self.others_have_space(),
+            others_have_space: self.others_have_space(last_report),
             is_full: decision.is_full,
             sheds_clients: decision.sheds_clients,
         };

@@ -81,6 +81,20 @@ fn member_whose_volume_alone_is_full_is_out_until_the_others_fill_up_too() {
 }
 
 #[test]
+fn member_with_a_full_volume_takes_writes_while_another_one_restarts() {
+    let mut cluster = TestCluster::of_static(3);
+    let leader = cluster.await_leader();
+    let full = (leader + 1) % 3;
+    fill(&cluster, [full], true);
+    let is_out = |cluster: &TestCluster| cluster.handle(full).serving() == Serving::Out;
+    cluster.wait_for("the member to be out", || is_out(&cluster));
+
+    cluster.kill((leader + 2) % 3);
+    cluster.wait_for("the member to be needed", || !is_out(&cluster));
+    assert!(!cluster.handle(full).lacks_space());
+}
+
+#[test]
 fn a_leader_with_a_full_disk_repeats_a_transfer_that_failed() {
     let mut cluster = TestCluster::of_static(3);
     let full = cluster.await_leader();
