@@ -170,9 +170,15 @@ impl Call<'_> {
         let asked = Request::TimeToLive { id, with_keys };
         let entered = self.enter(asked).await?;
         let service = &self.client.service;
+        let is_patient = !self.terms.needs_leader;
+
         // Retry if the leader gives no TTL: it may be newly elected, or see the expiry first.
-        for _ in 0..3 {
-            let reader = self.client.fresh_reader(asked).await?;
+        // Without a leader, etcd lets this call wait longer than a read.
+        for retries in (0..3).rev() {
+            let reader = match self.client.fresh_reader(asked).await {
+                Err(error) if error == errors::NO_LEADER && retries > 0 && is_patient => continue,
+                reader => reader?,
+            };
             let revision = reader.revision();
             let lease = reader.lease(id);
             let Some(lease) = lease else {
