@@ -117,8 +117,8 @@ impl Handle {
     }
 
     /// Asks the leader for a lease's remaining ms, after renewing it if `renews` is set. It works
-    /// while this member lags. Returns `None` if the leader does not know, or if the renewal must
-    /// go through the log.
+    /// while this member lags. A renewal returns 0 if the lease is gone. Returns `None` if the
+    /// leader does not know, or if the renewal must go through the log.
     pub async fn ask_lease(&self, id: kv::LeaseId, renews: bool) -> Option<u64> {
         let (reply, answer) = Reply::channel();
         let question = LeaseQuestion { id: id.0, renews };

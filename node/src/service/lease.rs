@@ -10,6 +10,7 @@ use super::timers::{Phase, Stopwatch, Timed};
 use bytes::Bytes;
 use quorate_base::env::within;
 use quorate_kv::{Interval, LeaseId, LeaseOp, Op, Reader, Response, Revision, quota};
+use quorate_member::Serving;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -101,35 +102,33 @@ impl Call<'_> {
         }
 
         let renewed = match lease {
-            Some(lease) if lease.remaining_ms.is_none() => service.handle.ask_lease(id, true).await,
+            Some(lease) if lease.remaining_ms.is_none() => self.renew_at_leader(id).await,
             _ => None,
         };
         let ttl = match renewed {
-            Some(ttl_ms) => Some(ttl_ms / 1000),
+            Some(ttl) => ttl,
             // This rare path is boxed, because it would enlarge the future of every keep-alive.
             None => Box::pin(self.renew_through_log(id)).await?,
         };
 
         // The caller may have lost its permission in the meantime, or the lease may have ended.
         let (latest, remains) = self.client.reader(asked).map(local)?;
-        if ttl.is_none() || lease.is_some() && remains.is_none() {
+        if ttl == 0 || lease.is_some() && remains.is_none() {
             return Ok((latest, None));
         }
         service.metrics.server.leases_renewed.inc();
-        Ok((revision, ttl))
+        Ok((revision, Some(ttl)))
     }
 
     /// Proposes a renewal, which makes the lease active. If this member is slow to apply that, it
-    /// gets the result from the leader.
-    async fn renew_through_log(self, id: LeaseId) -> Result<Option<u64>, Status> {
+    /// gets the result from the leader. Returns the TTL, or 0 if the lease is gone.
+    async fn renew_through_log(self, id: LeaseId) -> Result<u64, Status> {
         let service = &self.client.service;
         let from_leader = async {
             loop {
                 service.clock.timer(service.lag_patience()).await;
-                if self.may_renew_directly(id)
-                    && let Some(ttl_ms) = service.handle.ask_lease(id, true).await
-                {
-                    return ttl_ms / 1000;
+                if let Some(ttl) = self.renew_at_leader(id).await {
+                    return ttl;
                 }
             }
         };
@@ -137,28 +136,33 @@ impl Call<'_> {
         tokio::select! {
             biased;
             applied = propose(self.client, Op::Lease(LeaseOp::Renew(id))) => match applied {
-                Ok((_, Response::Lease { ttl, .. })) => Ok(Some(ttl)),
+                Ok((_, Response::Lease { ttl, .. })) => Ok(ttl),
                 Ok((_, other)) => Err(mismatch(&other)),
-                Err(error) if error == errors::LEASE_NOT_FOUND => Ok(None),
+                Err(error) if error == errors::LEASE_NOT_FOUND => Ok(0),
                 Err(error) => Err(error),
             },
-            ttl = from_leader => Ok(Some(ttl)),
+            ttl = from_leader => Ok(ttl),
         }
     }
 
-    /// The leader does not check the caller, so a client of a keyspace must be known to own the
-    /// lease.
-    fn may_renew_directly(self, id: LeaseId) -> bool {
-        let Ok(reader) = self.client.service.reader() else {
-            return false;
-        };
-        match self.client.authorize(&reader, Request::KeepAlive(id)) {
-            Ok(None) => true,
-            Ok(Some(own)) => reader
-                .lease(id)
-                .is_some_and(|it| it.is_visible_in(Some(&own))),
-            Err(_) => false,
+    /// Renews an active lease in the leader's memory. Returns the TTL, or 0 if the lease is gone.
+    /// Returns `None` if only the log can decide.
+    async fn renew_at_leader(self, id: LeaseId) -> Option<u64> {
+        let service = &self.client.service;
+        let reader = service.reader().ok()?;
+        let asked = Request::KeepAlive(id);
+        let keyspace = self.client.authorize(&reader, asked).ok()?;
+        let lease = reader.lease(id);
+        drop(reader);
+
+        // The leader does not check the caller, so a keyspace must be known to own the lease.
+        let is_confined = keyspace.is_some();
+        if is_confined && !lease.is_some_and(|it| it.is_visible_in(keyspace.as_deref())) {
+            return None;
         }
+        // A lease of a keyspace can be gone here because it has moved to another cluster.
+        let ttl = service.handle.ask_lease(id, true).await? / 1000;
+        (ttl > 0 || !is_confined).then_some(ttl)
     }
 
     /// Returns the state of a lease, or `None` if it does not exist.
@@ -171,6 +175,21 @@ impl Call<'_> {
         let entered = self.enter(asked).await?;
         let service = &self.client.service;
         let is_patient = !self.terms.needs_leader;
+
+        // Only the attached keys need this member to catch up.
+        if !with_keys && service.serving() == Serving::Behind {
+            let local = |reader: Arc<Reader>| (reader.revision(), reader.lease(id));
+            if let (revision, Some(lease)) = self.client.reader(asked).map(local)?
+                && let Some(remaining_ms) = service.handle.ask_lease(id, false).await
+            {
+                let state = TimeToLive {
+                    remaining: remaining_ms / 1000,
+                    granted: lease.ttl,
+                    keys: Vec::new(),
+                };
+                return Ok((revision, Some(state)));
+            }
+        }
 
         // Retry if the leader gives no TTL: it may be newly elected, or see the expiry first.
         // Without a leader, etcd lets this call wait longer than a read.

@@ -81,9 +81,13 @@ impl LeaseTimers {
         self.due = due.collect();
     }
 
-    /// Restarts an active lease's full TTL, and returns the TTL in ms.
+    /// Restarts an active lease's full TTL, and returns the TTL in ms. It is 0 if the lease is gone.
     pub fn renew(&mut self, id: LeaseId, now_ms: u64) -> Option<u64> {
         let timer = self.timers.get_mut(&id);
+        if timer.is_none() {
+            return Some(0);
+        }
+
         let timer = timer.filter(|timer| timer.is_active && !timer.is_proposed)?;
         timer.ends_ms = after(now_ms, timer.ttl_ms);
         Some(timer.ttl_ms)
@@ -159,6 +163,15 @@ mod tests {
             None,
             "the log is about to say otherwise"
         );
+    }
+
+    #[test]
+    fn renewal_tells_a_lease_that_is_gone_from_one_that_needs_the_log() {
+        let mut timers = lease_of(9, Some(9000));
+        assert_eq!(timers.renew(ID, 1), None);
+
+        timers.set(ID, None, 2);
+        assert_eq!(timers.renew(ID, 3), Some(0));
     }
 
     #[test]
