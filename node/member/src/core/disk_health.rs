@@ -111,8 +111,8 @@ pub struct Observation {
     pub others_wait_ms: Option<u64>,
     /// The volume lacks space, and the other voters are a quorum that has some.
     pub is_only_full_one: bool,
-    /// The member does not apply what the others have committed.
-    pub is_behind: bool,
+    /// A write to either log waits for free space.
+    pub awaits_space: bool,
 }
 
 /// What a member must do about its slow disk, given an [`Observation`].
@@ -160,7 +160,7 @@ impl Policy {
         // Volumes of one size fill up together, so wait for the peers' next reports here too.
         self.full_since_ms = (seen.is_only_full_one).then(|| self.full_since_ms.unwrap_or(now_ms));
         let is_full = (self.full_since_ms).is_some_and(|since_ms| now_ms >= since_ms + election_ms);
-        let is_stuck = is_full && (seen.percent_full >= 75 || seen.is_behind);
+        let is_stuck = is_full && seen.awaits_space && seen.percent_full >= 75;
 
         Decision {
             is_dispensable,
@@ -221,11 +221,11 @@ mod tests {
     #[test]
     fn member_with_a_full_volume_serves_until_it_cannot_keep_up() {
         let mut policy = Policy::default();
-        let mut decide = |now_ms, is_only_full_one, percent_full, is_behind| {
+        let mut decide = |now_ms, is_only_full_one, percent_full, awaits_space| {
             let seen = Observation {
                 is_only_full_one,
                 percent_full,
-                is_behind,
+                awaits_space,
                 ..Observation::default()
             };
             let made = policy.decide(seen, 1000, 60_000, now_ms);
@@ -233,9 +233,9 @@ mod tests {
         };
 
         assert_eq!(decide(0, true, 0, false), (false, false));
-        assert_eq!(decide(1000, true, 74, false), (true, false));
-        assert_eq!(decide(1050, true, 75, false), (true, true));
-        assert_eq!(decide(1100, true, 0, true), (true, true));
+        assert_eq!(decide(1000, true, 74, true), (true, false));
+        assert_eq!(decide(1050, true, 75, true), (true, true));
+        assert_eq!(decide(1100, true, 100, false), (true, false));
         assert_eq!(decide(1150, false, 100, true), (false, false));
     }
 

@@ -140,14 +140,14 @@ impl Core {
             wait_ms: report.disk_wait_ms,
             hung_ms,
             // An older leader version stops sending to a stalled follower, so report a full buffer.
-            percent_full: if has_old_leader {
+            percent_full: if has_old_leader || cannot_apply {
                 100
             } else {
                 100 * buffered / limits.log_bytes
             },
             others_wait_ms: self.others_wait_ms(),
             is_only_full_one: is_short && self.others_have_space(|id| self.report_of(id)),
-            is_behind: self.is_behind(),
+            awaits_space: lacks_space || cannot_apply,
         };
         let decision =
             self.resources

@@ -22,10 +22,12 @@ const REMOVAL_ELECTIONS: u64 = 3;
 /// Everything that the serving state depends on.
 #[derive(Clone, Copy, Debug, Default)]
 struct Facts {
-    /// The member is removed, doubted or under repair, or its disk is full or has stalled for long.
+    /// The member is removed, doubted or under repair, or its disk cannot keep up.
     is_out: bool,
     /// The disk is stalled, and the other voters are a quorum with healthy disks.
     has_lone_stalled_disk: bool,
+    /// The volume is nearly full, and the other voters are a quorum with free space.
+    has_lone_full_volume: bool,
     is_leaving: bool,
     /// The operator has not checked the restored data yet.
     is_quarantined: bool,
@@ -49,6 +51,11 @@ struct Facts {
 fn serving(facts: &Facts, before: Serving, election_ms: u64) -> Serving {
     let limit_ms = LAG_ELECTIONS * election_ms;
     let is_lagging = facts.lag_ms.is_some_and(|ms| ms >= limit_ms);
+    // A member that is out only for its full volume has kept serving.
+    let before = match before {
+        Serving::Out if facts.has_lone_full_volume => Serving::Serving,
+        _ => before,
+    };
     let catching_up = match before {
         Serving::Starting => Serving::Starting,
         _ => Serving::Behind,
@@ -76,6 +83,7 @@ fn serving(facts: &Facts, before: Serving, election_ms: u64) -> Serving {
         Serving::Stalled
     } else if facts.is_current || before == Serving::Serving {
         match facts.has_lone_stalled_disk {
+            _ if facts.has_lone_full_volume => Serving::Out,
             true => Serving::DiskStalled,
             false => Serving::Serving,
         }
@@ -170,12 +178,6 @@ impl Core {
             || is_recovering && self.reads.lag_ms(now_ms).is_none()
     }
 
-    /// Returns whether this member is behind a quorum, or has not caught up since its start.
-    pub(super) fn is_behind(&self) -> bool {
-        let limit_ms = LAG_ELECTIONS * self.config.election_ms;
-        self.reads.lag_ms(self.time.ms()) >= Some(limit_ms) || self.catch_up() != CatchUp::Complete
-    }
-
     /// Returns how long the log has had uncommitted entries while the commit index stood still.
     pub(super) fn uncommitted_ms(&self) -> u64 {
         self.time.ms() - self.serving.commit.1
@@ -240,7 +242,8 @@ impl Core {
         let is_member = matches!(self.phase(), Phase::Joined | Phase::Stopping);
         let resources = &self.resources.published;
         Facts {
-            is_out: !is_member || resources.is_full || resources.sheds_clients,
+            is_out: !is_member || resources.sheds_clients,
+            has_lone_full_volume: resources.is_full,
             has_lone_stalled_disk: self.resources.is_dispensable,
             is_leaving: self.is_leaving() || self.expects_removal(),
             is_quarantined: self.serving.is_quarantined,
@@ -327,6 +330,21 @@ mod tests {
         };
         assert_eq!(next(is_current), [DiskStalled; 9]);
         assert!(DiskStalled.keeps_clients());
+    }
+
+    #[test]
+    fn full_volume_hides_neither_a_lag_nor_a_removal() {
+        let full = |change: fn(&mut Facts)| {
+            next(|facts| {
+                facts.has_lone_full_volume = true;
+                change(facts);
+            })
+        };
+
+        assert_eq!([full(|_| {})[0], full(|_| {})[8]], [Out; 2]);
+        assert_eq!(full(|it| it.is_current = true), [Out; 9]);
+        assert_eq!(full(|it| it.lag_ms = Some(3000)), CATCHING_UP);
+        assert_eq!(full(|it| it.is_leaving = true), [Leaving; 9]);
     }
 
     #[test]
