@@ -214,7 +214,7 @@ impl Handle {
         &self.shared.volume
     }
 
-    /// Returns whether this member's volume is nearly full, and no quorum of others has space.
+    /// Returns whether no quorum has disk space, so that writes that add data must be rejected.
     pub fn lacks_space(&self) -> bool {
         self.shared.lacks_space()
     }

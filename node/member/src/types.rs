@@ -359,6 +359,8 @@ pub struct Resources {
     pub stalled: Vec<u64>,
     /// Whether a quorum of the other voters last reported free space, even if some are down now.
     pub others_have_space: bool,
+    /// Whether so many other voters last reported a full volume that the rest are no quorum.
+    pub others_lack_space: bool,
     /// Whether only this member lacks space, which makes it [`Serving::Out`].
     pub is_full: bool,
     /// Whether this member is [`Serving::Out`] because its stalled or full disk cannot keep up.

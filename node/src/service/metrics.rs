@@ -100,7 +100,7 @@ impl Service {
                 in_use_bytes,
                 quota_bytes,
             } => in_use_bytes >= quota_bytes / 10 * 9,
-            Shortage::Disk { .. } => self.handle.lacks_space(),
+            Shortage::Disk { .. } | Shortage::OtherDisks => self.handle.lacks_space(),
             Shortage::Memory(_) | Shortage::Process { .. } => true,
         };
         let shortage = self
@@ -108,7 +108,7 @@ impl Service {
             .or(standing.shortage.filter(is_lasting));
         let full = shortage.map(|shortage| match shortage {
             Shortage::Quota { .. } => "quota",
-            Shortage::Disk { .. } => "volume",
+            Shortage::Disk { .. } | Shortage::OtherDisks => "volume",
             Shortage::Memory(_) | Shortage::Process { .. } => "memory",
         });
         for resource in ["quota", "volume", "memory"] {

@@ -31,6 +31,11 @@ pub enum Shortage {
     )]
     Disk { free_bytes: u64, total_bytes: u64 },
     #[error(
+        "quorate: the disks of other members are nearly full, and the rest are no quorum: free up \
+         disk space on those members, or use larger disks"
+    )]
+    OtherDisks,
+    #[error(
         "quorate: keys, history, leases, users and roles fill the {} MiB that member {:x} has for \
          them in its memory limit of {} MiB: delete some of them and compact, or raise the limit",
         .0.state_bytes >> 20, .0.member_id, .0.memory_bytes >> 20
@@ -140,7 +145,7 @@ impl Service {
             return None;
         }
         if self.handle.lacks_space() {
-            return self.disk_shortage();
+            return self.disk_shortage().or(Some(Shortage::OtherDisks));
         }
         self.memory_shortage().or_else(|| {
             let quota_bytes = self.settings.quota_backend_bytes()?;

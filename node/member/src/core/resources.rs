@@ -289,7 +289,12 @@ impl Core {
         let of_leader = leader.and_then(|id| self.report_of(id));
         // The restart of a member with space must not make a full one reject writes.
         let last_report = |id| self.report_of(id).or(reports.get(&id).map(|(_, it)| *it));
+        let may_have_space =
+            |MemberId(id)| id == us || last_report(id).is_none_or(|it| !it.is_disk_short);
+        let membership = self.raft.membership();
         let now = Resources {
+            others_lack_space: !membership.voters.is_empty()
+                && !quorum::agrees(membership, may_have_space),
             awaits_turn: of_leader.is_some_and(|it| it.rewriter != us),
             smallest: smallest.map(|(id, (_, report))| (*id, *report)),
             stalled: reports

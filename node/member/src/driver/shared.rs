@@ -97,9 +97,13 @@ impl Shared {
             .send_if_modified(|before| std::mem::replace(before, serving) != serving);
     }
 
-    /// Returns whether this member must reject the writes that add data, for lack of disk space.
+    /// Returns whether no quorum has disk space, so that writes that add data must be rejected.
     pub fn lacks_space(&self) -> bool {
-        self.volume.is_short() && !self.status.load().resources.others_have_space
+        let resources = &self.status.load().resources;
+        match self.volume.is_short() {
+            true => !resources.others_have_space,
+            false => resources.others_lack_space,
+        }
     }
 
     /// Returns the budgets for the present memory limit, if that has changed since the start.

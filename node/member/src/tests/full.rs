@@ -95,6 +95,18 @@ fn member_with_a_full_volume_takes_writes_while_another_one_restarts() {
 }
 
 #[test]
+fn leader_with_space_rejects_writes_if_both_followers_are_full() {
+    let cluster = TestCluster::of_static(3);
+    let leader = cluster.await_leader();
+
+    fill(&cluster, (0..3).filter(|member| *member != leader), true);
+    cluster.wait_for("a write to be rejected", || {
+        forwarded_put(&cluster) == Err(RequestError::NoSpace)
+    });
+    assert!(cluster.handle(leader).lacks_space());
+}
+
+#[test]
 fn a_leader_with_a_full_disk_repeats_a_transfer_that_failed() {
     let mut cluster = TestCluster::of_static(3);
     let full = cluster.await_leader();

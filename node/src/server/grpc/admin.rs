@@ -440,7 +440,8 @@ fn identity(admin: &AdminService) -> pb::IdentityResponse {
 fn room(standing: &Standing) -> pb::Room {
     pb::Room {
         shortage: match standing.shortage {
-            None => pb::Shortage::Unspecified,
+            // The other members report their own disks.
+            None | Some(Shortage::OtherDisks) => pb::Shortage::Unspecified,
             // Report a memory shortage as `Quota`, because older operators know no such reason.
             Some(Shortage::Quota { .. } | Shortage::Memory(_) | Shortage::Process { .. }) => {
                 pb::Shortage::Quota
