@@ -14,8 +14,6 @@ use tokio_util::sync::CancellationToken;
 
 /// A stream that requires a leader ends after this many election timeouts without one, as in etcd.
 const LEADERLESS_STREAM_ELECTIONS: u64 = 3;
-/// A stream ends this long after its connection was told to close, so that it resumes on another.
-const GOAWAY_LEAD: Duration = Duration::from_millis(100);
 
 /// Returns why a member in the phase `Joined` does not serve, or `None` if it does.
 pub(super) fn obstacle(member: &MemberStatus) -> Option<Status> {
@@ -65,30 +63,31 @@ impl Service {
             .unwrap_or(errors::STOPPED)
     }
 
-    /// Returns how much longer a stream that requires a leader may last if none appears.
-    fn leaderless_patience(&self) -> Duration {
-        let patience_ms = LEADERLESS_STREAM_ELECTIONS * self.config.election_ms;
+    /// Returns the time that is left until this member has had no leader for `elections` timeouts.
+    fn until_leaderless_for(&self, elections: u64) -> Duration {
         let leaderless_ms = self.handle.leaderless_ms().unwrap_or(0);
-        Duration::from_millis(patience_ms.saturating_sub(leaderless_ms))
+        Duration::from_millis((elections * self.config.election_ms).saturating_sub(leaderless_ms))
     }
 
-    async fn stays_leaderless(&self) -> Status {
-        while !self.leaderless_patience().is_zero() {
-            self.clock.timer(self.leaderless_patience()).await;
+    /// Waits until a stream that requires a leader must end, and returns its error.
+    async fn stays_leaderless(&self, may_move: bool) -> Status {
+        let left = || self.until_leaderless_for(LEADERLESS_STREAM_ELECTIONS);
+        while !left().is_zero() {
+            self.clock.timer(left()).await;
         }
-        errors::NO_LEADER
+
+        // etcd's Go client resumes a watch after the first error, and gives it up after the second.
+        match may_move && self.serving() == Serving::CutOff {
+            true => errors::CUT_OFF,
+            false => errors::NO_LEADER,
+        }
     }
 
-    async fn is_cut_off(&self) -> Status {
+    /// Waits until this member is cut off, and returns the error for that.
+    pub(crate) async fn gets_cut_off(self: Arc<Self>) -> Status {
         let mut states = self.watch_serving();
-        loop {
-            let is_cut_off = |(serving, _): &(Serving, Clients)| *serving == Serving::CutOff;
-            drop(states.wait_for(is_cut_off).await);
-            self.clock.timer(GOAWAY_LEAD).await;
-            if self.serving() == Serving::CutOff {
-                return errors::CUT_OFF;
-            }
-        }
+        drop(states.wait_for(|(it, _)| *it == Serving::CutOff).await);
+        errors::CUT_OFF
     }
 }
 
@@ -131,7 +130,7 @@ impl Call<'_> {
     }
 
     /// Admits a stream. Returns a future that yields the error with which it must end. If
-    /// `may_move`, a stream that requires a leader also ends when the member is cut off.
+    /// `may_move`, a member that is cut off ends it so that it can resume on another member.
     pub fn open_stream(
         self,
         may_move: bool,
@@ -147,8 +146,7 @@ impl Call<'_> {
             tokio::select! {
                 biased;
                 why = service.departs() => why,
-                why = service.is_cut_off(), if needs_leader && may_move => why,
-                why = service.stays_leaderless(), if needs_leader => why,
+                why = service.stays_leaderless(may_move), if needs_leader => why,
             }
         })
     }
@@ -157,9 +155,9 @@ impl Call<'_> {
     /// so if a stream, or the login before it, fails with a text that it knows.
     pub(super) fn resumable(self, mut error: Status) -> Status {
         let service = &self.client.service;
-        // The stream may replace one that was sent away, and that would have lasted longer on etcd.
-        let is_early =
-            service.serving() == Serving::CutOff && !service.leaderless_patience().is_zero();
+        // A stream that has just been ended here gets time to find another member.
+        let is_early = service.serving() == Serving::CutOff
+            && !(service.until_leaderless_for(LEADERLESS_STREAM_ELECTIONS + 1)).is_zero();
         let is_known = error.code == Code::Unavailable && error.message.starts_with("etcdserver:");
 
         if is_known && (is_early || !self.terms.needs_leader) {

@@ -78,7 +78,14 @@ impl Streamed {
             Rpc::LeaseKeepAlive => {
                 // End the stream when the keyspace moves, so the client renews in the new cluster.
                 let departed = this.client.dismissed();
-                unless(whole(this.keep_alive(requests)), departed)
+                // A lease could expire before its stream ends for the lack of a leader.
+                let moves_early = terms.needs_leader && this.context.config.redirects_clients;
+                let cut_off = Arc::clone(&this.context.service).gets_cut_off();
+                let answers = unless(whole(this.keep_alive(requests)), departed);
+                match moves_early {
+                    true => unless(answers, cut_off),
+                    false => answers,
+                }
             }
             Rpc::RangeStream => whole(this.range(only(&mut requests).await?)?),
             Rpc::Observe => whole(this.observe(only(&mut requests).await?)),

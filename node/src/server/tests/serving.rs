@@ -220,16 +220,20 @@ async fn waiting_lock_call_outlasts_a_partition_and_leaves_before_a_removal() {
 }
 
 #[tokio::test]
-async fn watch_stays_open_unless_it_requires_a_leader_and_the_member_is_cut_off() {
-    let served = Served::joined();
+async fn watch_stays_open_unless_it_requires_a_leader_and_has_lacked_one_for_long() {
+    let solo = Solo::joined();
+    let service = service(&solo, None, |it| it.election_ms = 50);
+    let served = Served::with_service(solo, service, |_| {});
     let mut plain = open_watch(&served, false).await;
     let mut strict = open_watch(&served, true).await;
 
-    enter(&served, Serving::Behind);
-    let waited = timeout(Duration::from_millis(300), strict.message()).await;
-    assert!(waited.is_err());
+    for state in [Serving::Behind, Serving::CutOff] {
+        enter(&served, state);
+        let waited = timeout(Duration::from_millis(300), strict.message()).await;
+        assert!(waited.is_err());
+    }
 
-    enter(&served, Serving::CutOff);
+    served.solo.lose_leader();
     assert!(strict.message().await.unwrap().unwrap().events.is_empty());
     let error = strict.message().await.unwrap_err();
     assert_eq!(error.message(), errors::CUT_OFF.message);
@@ -237,6 +241,22 @@ async fn watch_stays_open_unless_it_requires_a_leader_and_the_member_is_cut_off(
     let mut kv = client::kv(channel(served.address()).await);
     kv.put(put(b"a", "1")).await.unwrap();
     assert_eq!(plain.message().await.unwrap().unwrap().events.len(), 1);
+}
+
+#[tokio::test]
+async fn keep_alive_stream_that_requires_a_leader_ends_when_the_member_is_cut_off() {
+    let served = Served::joined();
+    let mut leases = client::lease(channel(served.address()).await);
+    let requests = || stream::pending::<pb::LeaseKeepAliveRequest>();
+    let mut plain = leases.lease_keep_alive(requests()).await.unwrap();
+    let strict = leases.lease_keep_alive(client::requiring_leader(requests()));
+    let mut strict = strict.await.unwrap();
+
+    enter(&served, Serving::CutOff);
+    let error = strict.get_mut().message().await.unwrap_err();
+    assert_eq!(error.message(), errors::CUT_OFF.message);
+    let waited = timeout(Duration::from_millis(300), plain.get_mut().message()).await;
+    assert!(waited.is_err());
 }
 
 #[tokio::test]
