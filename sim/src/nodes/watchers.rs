@@ -102,29 +102,8 @@ pub fn session(
         let stream = client.call(Terms::default()).watch().ok()?;
         let mut tape = Tape::new(seed);
         for watched in &watchers {
-            let Watched {
-                start,
-                prev_kv,
-                no_put,
-                no_delete,
-                ..
-            } = *watched;
-            let start = Revision(start);
-            let progress_notify = tape.chance(500) && !watched.is_quiet();
-            let key = watched
-                .key
-                .as_ref()
-                .map(|key| key[prefix.len()..].to_owned());
-            let all = Watch::new(interval(key));
             stream
-                .create(Watch {
-                    start,
-                    prev_kv,
-                    no_put,
-                    no_delete,
-                    progress_notify,
-                    ..all
-                })
+                .create(watch_of(watched, &prefix, &mut tape))
                 .await
                 .ok()?;
         }
@@ -166,6 +145,19 @@ pub fn session(
         }
     });
     world.watched.lock()[ours].to_vec()
+}
+
+/// Returns the request for a watcher whose stored keys start with `prefix`.
+fn watch_of(watched: &Watched, prefix: &str, tape: &mut Tape) -> Watch {
+    let key = (watched.key.as_ref()).map(|key| key[prefix.len()..].to_owned());
+    Watch {
+        start: Revision(watched.start),
+        prev_kv: watched.prev_kv,
+        no_put: watched.no_put,
+        no_delete: watched.no_delete,
+        progress_notify: tape.chance(500) && !watched.is_quiet(),
+        ..Watch::new(interval(key))
+    }
 }
 
 /// Records a response for its watchers. Returns `None` if a watcher was rejected or canceled.
