@@ -10,7 +10,7 @@ use super::history::Request;
 use super::machine::Machine;
 use super::permissions::caller;
 use super::tenants::stored;
-use super::world::{Stage, World, sleep_ms};
+use super::world::{POLL_MS, Stage, World, sleep_ms};
 use crate::mixture::one_of;
 use crate::violation::{Violation, ensure};
 use quorate_base::env::sim::Tape;
@@ -19,7 +19,9 @@ use quorate_kv::{Event, Revision};
 use quorate_node::client::Terms;
 use quorate_node::sim::{Piece, Watch, WatchPayload, WatchResponse, errors};
 use quorate_raft::mark;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 pub fn run(world: &World, tape: &mut Tape) {
@@ -134,7 +136,7 @@ pub fn session(
             }
         };
         let end = async {
-            let why = within(&*clock, Duration::from_millis(ms), ended).await;
+            let why = within(&*clock, Duration::from_millis(ms), polled(&*clock, ended)).await;
             stream.end(why.unwrap_or(errors::STOPPED));
             std::future::pending::<Option<()>>().await
         };
@@ -145,6 +147,19 @@ pub fn session(
         }
     });
     world.watched.lock()[ours].to_vec()
+}
+
+/// Polls a future at intervals. Tokio's `watch` channel wakes its receivers in a random order,
+/// which would make the run differ each time.
+async fn polled<T>(clock: &dyn Clock, future: impl Future<Output = T>) -> T {
+    let mut future = pin!(future);
+    loop {
+        let task = &mut Context::from_waker(Waker::noop());
+        if let Poll::Ready(result) = future.as_mut().poll(task) {
+            return result;
+        }
+        clock.timer(Duration::from_millis(POLL_MS)).await;
+    }
 }
 
 /// Returns the request for a watcher whose stored keys start with `prefix`.

@@ -81,7 +81,7 @@ impl LeaseTimers {
         self.due = due.collect();
     }
 
-    /// Restarts an active lease's full TTL, and returns the TTL in ms. It is 0 if the lease is gone.
+    /// Restarts an active lease's full TTL. Returns the TTL in ms, or 0 if the lease is gone.
     pub fn renew(&mut self, id: LeaseId, now_ms: u64) -> Option<u64> {
         let timer = self.timers.get_mut(&id);
         if timer.is_none() {
