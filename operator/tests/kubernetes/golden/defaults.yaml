@@ -265,8 +265,8 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    quorate.dev/inputs: 1a91fa21c4967749
-    quorate.dev/rendered: 173f40358569b172
+    quorate.dev/inputs: 0dbb173fd0fffb59
+    quorate.dev/rendered: 1f4727a20f03166d
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
