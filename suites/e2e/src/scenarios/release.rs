@@ -9,6 +9,8 @@ use quorate_support::releases::LATEST;
 use serde_json::{Value, json};
 use std::time::Duration;
 
+/// The highest feature level of this version.
+const CURRENT_FEATURE_LEVEL: u64 = 5;
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub fn upgrade(kube: &Kube) -> Result<()> {
@@ -30,9 +32,9 @@ pub fn upgrade(kube: &Kube) -> Result<()> {
     change_operator(&load, "helm rollback", chart::roll_back)?;
     change_operator(&load, "helm upgrade again", upgrade)?;
     set_version("upgrade the members again", &current)?;
-    // This version adds one feature level to the latest release.
     let spec = json!({"config": {"rollback-window": "1s"}});
-    update(&load, "end the rollback window", &spec, &current, level + 1)?;
+    let highest = CURRENT_FEATURE_LEVEL;
+    update(&load, "end the rollback window", &spec, &current, highest)?;
     load.clear()
 }
 
