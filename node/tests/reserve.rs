@@ -375,11 +375,17 @@ async fn canceled_writes_still_count_toward_a_keyspaces_quota() {
     let member = Member::start(5, 100 * QUOTA_BYTES).await;
     member.enable_auth().await;
     let shop = member.tenant("shop", 65_536).await;
+
+    // A write that is canceled before its proposal is dropped, so one is canceled only afterward.
+    let mut proposed = Box::pin(put(&shop, "proposed", 10_000));
+    (&mut proposed).now_or_never();
     for number in 0..200 {
         put(&shop, &number.to_string(), 10_000).now_or_never();
     }
     // This put is applied after those that were proposed.
     assert!(put(&member.root, "last", 1).await);
+    drop(proposed);
+
     let status = shop.call(Terms::default()).status().await.unwrap();
     let keys = status.stored.unwrap().keys;
     assert!((1..=6).contains(&keys), "{keys}");

@@ -357,7 +357,7 @@ pub(super) fn propose(
     propose_charged(client, op, || None)
 }
 
-/// Proposes a change. `on_proposal` runs once a cancellation can no longer prevent that change. It
+/// Proposes a change. `on_proposal` runs just before the member receives that change. It
 /// returns the charge to the keyspace's quota, which the member keeps for as long as the proposal.
 pub(super) async fn propose_charged(
     client: &Client,
