@@ -121,6 +121,7 @@ impl Port {
     }
 
     /// Returns where a new connection would go.
+    #[cfg(feature = "sim")]
     pub fn route(&self) -> Route {
         self.state.lock().route.clone()
     }
