@@ -287,7 +287,13 @@ impl Core {
             .values()
             .filter(|member| !member.learner)
             .collect();
-        let started = voters.iter().filter(|member| member.has_started()).count();
+        // A member can serve just before it has published its name, which etcd's never do.
+        let has_started = |member: &&&Member| {
+            member.has_started()
+                || member.id == self.id()
+                || self.connected.contains_key(&member.id)
+        };
+        let started = voters.iter().filter(has_started).count();
         let connected = voters
             .iter()
             .filter(|member| self.is_connected(member.id))
@@ -300,7 +306,7 @@ impl Core {
             }
             Strict::RemoveVoter(id) => {
                 let others = voters.iter().filter(|member| member.id != id);
-                let started = others.filter(|member| member.has_started()).count();
+                let started = others.filter(has_started).count();
                 started < quorum(voters.len() - 1)
             }
             Strict::Promote => started + 1 < quorum(voters.len() + 1),

@@ -4,6 +4,7 @@ use super::fixture::TestCore;
 use crate::core::input::{AdminCall, Input};
 use crate::peer::{Capabilities, MemberChange, MemberRequest, PeerMessage, ServingReport};
 use crate::reply::Reply;
+use crate::types::AdminError;
 use quorate_kv::Caller;
 use quorate_raft::{AppendOutcome, LogIndex, MemberId, Message};
 
@@ -47,6 +48,32 @@ fn during_a_removal(check: impl FnOnce(&mut TestCore, u64)) {
     assert!(is_told);
     assert!(is_voter(&lone, id));
     check(&mut lone, id);
+}
+
+#[test]
+fn connected_voter_counts_as_started_before_it_has_published_its_name() {
+    let mut lone = TestCore::elected();
+    lone.core.connected = lone.peers.iter().map(|peer| (*peer, 0)).collect();
+    tick(&mut lone);
+    assert!(lone.core.members().iter().all(|it| !it.has_started()));
+
+    let request = MemberRequest {
+        caller: Caller::UNKNOWN,
+        change: MemberChange::Remove {
+            id: lone.peers[0],
+            expected: None,
+        },
+    };
+    let (reply, mut answer) = Reply::channel();
+    lone.core
+        .input(Input::Admin(AdminCall::Change { request, reply }));
+    tick(&mut lone);
+
+    // As in etcd, the connections are too new. Unlike the other error, scripts retry this one.
+    assert_eq!(
+        answer.try_recv().unwrap().err(),
+        Some(AdminError::Unhealthy)
+    );
 }
 
 #[test]
