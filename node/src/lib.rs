@@ -58,12 +58,11 @@ use jwt::Jwt;
 use quorate_base::env::real::{
     RealDisk, RealNetwork, SystemClock, SystemRng, raise_descriptor_limit,
 };
-use quorate_base::env::{Clock, Environment};
+use quorate_base::env::{Clock, Disk, Environment};
 use quorate_kv::Caller;
 use quorate_member::auto_compaction::{self, AutoCompactor};
 use quorate_member::metrics::Metrics;
-use quorate_member::{Limits, Running, WAL_DIR, tls};
-use quorate_storage::format;
+use quorate_member::{Limits, Running, tls};
 use quorate_storage::inspect::Report;
 use service::{Client, Service};
 use settings::Settings;
@@ -351,13 +350,8 @@ async fn start_after_readers(options: NodeOptions) -> Result<Node, RunError> {
 /// The directory cannot be read, or a member is running in it. Corruption is described in the
 /// report, and is not returned as an error.
 pub fn inspect(data_dir: &Path) -> Result<Report, impl std::error::Error + use<>> {
-    let disk = RealDisk::new(data_dir);
-    match format::detect(&disk) {
-        Some(other) if !format::SUPPORTED.contains(&other) => Err(format::mismatch(&disk, other)),
-        Some(_) | None => {
-            quorate_storage::inspect::verify(&disk, WAL_DIR, quorate_member::HISTORY_DIR)
-        }
-    }
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(data_dir));
+    quorate_member::inspect(&disk)
 }
 
 fn open_settings(

@@ -94,7 +94,10 @@ impl Campaign {
             // Ignore a late response to an election that we started in this term and abandoned.
             Message::VoteResponse { granted: _ } => {}
             // Unreachable in this role: on a leader's message, `accept_term` made us a follower.
-            Message::Append { .. } | Message::Committed { .. } | Message::Heartbeat { .. } => {}
+            Message::Append { .. }
+            | Message::Committed { .. }
+            | Message::Heartbeat { .. }
+            | Message::Counted { .. } => {}
             // Ignore late responses from when we led this term, before we lost the quorum.
             Message::AppendResponse { .. }
             | Message::Received { .. }
@@ -126,7 +129,10 @@ impl Campaign {
             Message::Vote { last, transfer: _ } => common.answer_vote(from, last, out),
             Message::VoteResponse { granted } => self.count(from, granted),
             // Unreachable in this role: on a leader's message, `accept_term` made us a follower.
-            Message::Append { .. } | Message::Committed { .. } | Message::Heartbeat { .. } => {}
+            Message::Append { .. }
+            | Message::Committed { .. }
+            | Message::Heartbeat { .. }
+            | Message::Counted { .. } => {}
             // Ignore responses meant for a leader, because we are only a candidate in this term.
             Message::AppendResponse { .. }
             | Message::Received { .. }

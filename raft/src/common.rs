@@ -29,13 +29,21 @@ pub(crate) struct Common {
     applied: LogIndex,
     leader: Option<MemberId>,
     pub timer: Timer,
-    /// Reads that were forwarded to the leader, each with the number of ticks it has waited.
-    forwarded: BTreeMap<ReadId, u32>,
+    /// Reads that were forwarded to the leader.
+    forwarded: BTreeMap<ReadId, Forwarded>,
     /// The progress of a repair, during which lost entries or state are fetched again.
     pub repair: Option<Repairing>,
     pub fetching: Fetching,
     /// Whether to send `Message::Received` to the leader for entries that are not durable yet.
     pub sends_receipts: bool,
+}
+
+#[derive(Clone, Copy, Debug, Hash)]
+struct Forwarded {
+    /// The number of ticks since the request was last sent.
+    waited_ticks: u32,
+    /// Our commit index when the read began.
+    commit: LogIndex,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
@@ -321,8 +329,18 @@ impl Common {
         self.forwarded.len()
     }
 
+    /// Returns our commit index from when a forwarded read began, unless that read has ended.
+    pub fn commit_before(&self, read: ReadId) -> Option<LogIndex> {
+        self.forwarded.get(&read).map(|forwarded| forwarded.commit)
+    }
+
     pub fn forward_read(&mut self, read: ReadId, leader: MemberId, out: &mut Output) {
-        self.forwarded.insert(read, 0);
+        let forwarded = Forwarded {
+            waited_ticks: 0,
+            commit: self.commit_before(read).unwrap_or(self.commit),
+        };
+        self.forwarded.insert(read, forwarded);
+
         if self.sends_receipts && !self.hard_state_is_durable() {
             self.send(
                 leader,
@@ -363,9 +381,9 @@ impl Common {
             return;
         };
         let mut late = Vec::new();
-        for (read, waited) in &mut self.forwarded {
-            *waited += 1;
-            if 2 * *waited >= self.config.election_ticks {
+        for (read, forwarded) in &mut self.forwarded {
+            forwarded.waited_ticks += 1;
+            if 2 * forwarded.waited_ticks >= self.config.election_ticks {
                 mark!("read: its answer is late");
                 late.push(*read);
             }

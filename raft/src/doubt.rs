@@ -2,7 +2,7 @@
 //!
 //! Raft trusts its members. [`Node::step`] adopts any term, and panics on a message that
 //! contradicts a committed entry, because one of the two members must have lost data. A driver
-//! whose peers may lie checks each message first, drops an impossible one, and continues.
+//! checks each message first, and drops one that is impossible or contradicts its log.
 //!
 //! Caveat: this detects impossible messages, not every false one. Any peer that is admitted as a
 //! member can claim to be the leader without an election.
@@ -10,7 +10,7 @@
 use crate::common::Common;
 use crate::message::{Envelope, Message};
 use crate::node::Node;
-use crate::types::{EntryId, Term};
+use crate::types::{EntryId, MemberId, Term};
 
 /// The most that one peer can raise the term above our durable term. Elections raise the term by
 /// far less while a member is down for a day, yet such a jump cannot exhaust the term range.
@@ -26,30 +26,35 @@ impl Node {
     /// Returns the reason why no correct member can have sent `envelope`, or `None` if one can.
     pub fn impossible(&self, envelope: &Envelope) -> Option<&'static str> {
         let common = &self.common;
-        let Envelope {
-            from,
-            to: _,
-            term,
-            message,
-        } = envelope;
-        if *term < common.term() || !message.is_a_leaders() {
-            return None;
+        let claims_our_term = envelope.term == common.term() && envelope.message.is_a_leaders();
+        let is_other = |leader: MemberId| leader != envelope.from;
+
+        (claims_our_term && common.leader().is_some_and(is_other))
+            .then_some("another member is the leader of that term")
+    }
+
+    /// Returns whether `envelope` is from a leader that lacks an entry which is committed here. The
+    /// two members then have different histories, because some disks have gone back in time.
+    pub fn contradicts_commit(&self, envelope: &Envelope) -> bool {
+        let common = &self.common;
+        if envelope.term < common.term() || common.lacks_state() {
+            return false;
         }
-        let other_leader = common.leader().is_some_and(|leader| leader != *from);
-        if *term == common.term() && other_leader {
-            return Some("another member is the leader of that term");
+
+        // A leader that reuses a lost term sends no conflicting entry, but its log is shorter.
+        if let Message::ReadIndexResponse { read, floor } = envelope.message {
+            let ours = common.commit_before(read);
+            return floor.zip(ours).is_some_and(|(floor, ours)| floor < ours);
         }
-        let Message::Append { prev, entries, .. } = message else {
-            return None;
+        let Message::Append { prev, entries, .. } = &envelope.message else {
+            return false;
         };
+
         // Compare only the entries up to our commit index. Later ones may legitimately differ.
         let known = entries.iter().map(|entry| entry.id);
         let known = known.take_while(|id| id.index <= common.commit());
         let mut known = core::iter::once(*prev).chain(known);
-        let contradicts = known.any(|id| is_committed_otherwise(common, id));
-        (contradicts && !common.lacks_state()).then_some(
-            "it conflicts with a committed entry: this member or the sender has lost data",
-        )
+        known.any(|id| is_committed_otherwise(common, id))
     }
 }
 

@@ -34,6 +34,8 @@ pub(crate) fn step(common: &mut Common, envelope: Envelope, out: &mut Output) ->
         }
         Message::Committed { last } => committed(common, last),
         Message::Heartbeat { commit, round } => heartbeat(common, from, commit, round, out),
+        // The driver has checked the count with `Node::proves_loss`.
+        Message::Counted { last: _ } => {}
         // We led this term until we lost the quorum, so these responses no longer count.
         Message::AppendResponse { .. }
         | Message::Received { .. }
@@ -244,12 +246,14 @@ fn heartbeat(common: &mut Common, from: MemberId, commit: LogIndex, round: u64, 
         // Our log may have older entries at those indexes, and only an append can verify them.
         return answer_repairing(common, from, repair, Need::HardState, out);
     }
-    // A correct leader caps `commit` at what we acknowledged (B6), so ignore one beyond our log.
-    if commit <= common.log.last().index {
-        common.commit_to(commit);
-    } else {
-        common.ignore(from, "heartbeat: commit index beyond our log", out);
-    }
+    // A leader caps `commit` at what we acknowledged (B6). A disk that went back in time can have
+    // an older entry at that index, so only an entry of this term is certainly the leader's.
+    let named = EntryId {
+        term: common.term(),
+        index: commit,
+    };
+    committed(common, named);
+
     common.send(
         from,
         Message::HeartbeatResponse { round },

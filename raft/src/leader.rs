@@ -83,7 +83,10 @@ impl Leader {
             // Ignore late responses to the election that we have already won (A10).
             Message::PreVoteResponse { granted: _ } | Message::VoteResponse { granted: _ } => {}
             // No other leader exists in our term, which `follow_leader` has already asserted.
-            Message::Append { .. } | Message::Committed { .. } | Message::Heartbeat { .. } => {}
+            Message::Append { .. }
+            | Message::Committed { .. }
+            | Message::Heartbeat { .. }
+            | Message::Counted { .. } => {}
             Message::AppendResponse { outcome } => {
                 return self.append_response(common, from, outcome, out);
             }

@@ -87,6 +87,7 @@ mod error;
 mod follower;
 mod leader;
 mod log;
+mod loss;
 mod membership;
 mod message;
 mod node;

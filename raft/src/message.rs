@@ -119,6 +119,12 @@ pub enum Message {
         /// by a round that started after the read was registered (E2).
         round: u64,
     },
+    /// Names the last entry that the leader counts as durable on the recipient, which can then
+    /// notice that it has lost that entry. It has no response.
+    Counted {
+        /// The last entry that the recipient has acknowledged in this term.
+        last: EntryId,
+    },
     /// The response to `Heartbeat`, which counts toward check-quorum and read confirmation.
     HeartbeatResponse {
         /// The heartbeat's round. It is 0 in response to a heartbeat of an older term, where the
@@ -210,7 +216,10 @@ impl Message {
     pub(crate) const fn is_a_leaders(&self) -> bool {
         matches!(
             self,
-            Self::Append { .. } | Self::Committed { .. } | Self::Heartbeat { .. }
+            Self::Append { .. }
+                | Self::Committed { .. }
+                | Self::Heartbeat { .. }
+                | Self::Counted { .. }
         )
     }
 }

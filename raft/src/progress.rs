@@ -5,7 +5,7 @@
 //! frame sizes.
 //!
 //! Caveat: a peer whose disk was replaced has lost those entries. It has a different identity, so
-//! `transport` rejects its messages under the old member ID.
+//! `transport` rejects its messages under the old member ID. `loss.rs` covers an older disk image.
 
 use crate::config::Config;
 use crate::types::LogIndex;

@@ -21,6 +21,8 @@ const FETCH_ENTRIES_MAX: u64 = 1024;
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Fetching {
     pub salvage: Salvage,
+    /// The peers that the driver can reach. The damage may hide the entries that added them.
+    connected: BTreeSet<MemberId>,
     missing: Option<Missing>,
     /// The number of ticks until the next attempt.
     wait_ticks: u32,
@@ -55,6 +57,13 @@ impl Node {
     pub fn missing_entry(&self) -> Option<&Missing> {
         self.common.end_to_restore()?;
         self.common.fetching.missing.as_ref()
+    }
+
+    /// Sets the peers that a repair asks for entries, in addition to the members in the log.
+    pub fn set_connected(&mut self, peers: impl IntoIterator<Item = MemberId>) {
+        if self.is_repairing() {
+            self.common.fetching.connected = peers.into_iter().collect();
+        }
     }
 
     /// Returns whether a repair has durably restored everything up to the known end of the log.
@@ -141,12 +150,11 @@ impl Common {
         let mut earlier = self.fetching.salvage.at(LogIndex(0)..=last.previous());
         let intact = earlier.rfind(|remnant| remnant.payload.is_some());
         let first = intact.map_or(self.commit(), |remnant| remnant.id.index);
-        for peer in self
-            .log
-            .membership()
-            .members()
-            .filter(|id| *id != self.id())
-        {
+
+        let mut peers = self.fetching.connected.clone();
+        peers.extend(self.log.membership().members());
+        peers.remove(&self.id());
+        for peer in peers {
             self.send(peer, Message::Fetch { first, last }, Need::Nothing, out);
         }
     }

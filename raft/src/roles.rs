@@ -42,6 +42,7 @@ impl Node {
             | Message::AppendResponse { .. }
             | Message::Committed { .. }
             | Message::Heartbeat { .. }
+            | Message::Counted { .. }
             | Message::HeartbeatResponse { .. }
             | Message::Received { .. }
             | Message::ReadIndex { .. }
@@ -120,6 +121,7 @@ impl Node {
             | Message::VoteResponse { .. }
             | Message::AppendResponse { .. }
             | Message::Committed { .. }
+            | Message::Counted { .. }
             | Message::HeartbeatResponse { .. }
             | Message::Received { .. }
             | Message::ReadIndexResponse { .. }

@@ -173,6 +173,7 @@ impl Checker {
             | Message::AppendResponse { .. }
             | Message::Committed { .. }
             | Message::Heartbeat { .. }
+            | Message::Counted { .. }
             | Message::HeartbeatResponse { .. }
             | Message::Received { .. }
             | Message::ReadIndex { .. }
@@ -185,11 +186,28 @@ impl Checker {
         }
     }
 
-    /// Checks that the receiver does not take a real message for a false one.
-    pub fn delivered(&self, envelope: &Envelope, receiver: &Node) {
-        if let Some(reason) = receiver.impossible(envelope) {
-            assert!(self.has_forgery, "real-message: {envelope:?}: {reason}");
+    /// Checks that the receiver takes a real message neither for a false one, nor for proof of a
+    /// loss that has not happened.
+    pub fn delivered(&self, envelope: &Envelope, members: &Members) {
+        if self.has_forgery {
+            return;
         }
+
+        let member = &members[&envelope.to];
+        let receiver = member.node.as_ref().expect("it runs");
+        assert_eq!(
+            receiver.impossible(envelope),
+            None,
+            "real-message: {envelope:?}"
+        );
+        assert!(
+            !receiver.contradicts_commit(envelope),
+            "one-history: {envelope:?}"
+        );
+        assert!(
+            !receiver.proves_loss(envelope) || member.has_returned_to_image(),
+            "no-false-loss: {envelope:?}"
+        );
     }
 
     pub fn entries_written(&self) -> BTreeSet<EntryId> {
@@ -239,11 +257,12 @@ impl Checker {
             node.membership()
         };
         let holds = |voter: &MemberId| {
-            members
-                .get(voter)
-                // Count a member under repair as having the entry. This is safe, because it
-                // votes only for a candidate that has the entry.
-                .is_some_and(|member| member.damaged.is_some() || member.disk.holds(entry.id))
+            members.get(voter).is_some_and(|member| {
+                // A member may have acknowledged an entry before it lost it. Counting that is safe,
+                // because the member votes only for a candidate that has the entry.
+                let mut earlier = member.damaged.iter();
+                member.disk.holds(entry.id) || earlier.any(|earlier| earlier.contains(&entry.id))
+            })
         };
         for voters in [&counted.voters, &counted.outgoing] {
             let copies = voters.iter().filter(|voter| holds(voter)).count();

@@ -85,6 +85,7 @@ impl Cluster {
             disk_held: false,
             damaged: None,
             repair: None,
+            image: None,
             applied: BTreeMap::new(),
         };
         assert!(
@@ -168,7 +169,7 @@ impl Cluster {
     }
 
     /// Runs one step on a node and carries out its output.
-    fn with<T>(&mut self, id: MemberId, act: impl FnOnce(&mut Node, &mut Output) -> T) -> T {
+    pub fn with<T>(&mut self, id: MemberId, act: impl FnOnce(&mut Node, &mut Output) -> T) -> T {
         let mut out = Output::default();
         let member = self.member_mut(id);
         let node = member
@@ -313,11 +314,17 @@ impl Cluster {
                 .members
                 .get(&envelope.to)
                 .is_none_or(|member| member.node.is_none());
-        if !lost {
-            self.checker.delivered(&envelope, self.node(envelope.to));
+        if lost {
+            return false;
+        }
+
+        self.checker.delivered(&envelope, &self.members);
+        if self.node(envelope.to).proves_loss(&envelope) {
+            self.record_loss(envelope.to);
+        } else {
             self.with(envelope.to, |node, out| node.step(envelope, out));
         }
-        !lost
+        true
     }
 
     /// Reports the unreported write at `position`, counted from the oldest, as durable.

@@ -6,6 +6,7 @@
 mod checker;
 mod cluster;
 mod damage;
+mod image;
 mod member;
 mod quorum;
 mod random;

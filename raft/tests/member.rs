@@ -93,6 +93,8 @@ pub struct Member {
     pub damaged: Option<BTreeSet<EntryId>>,
     /// What a restart finds during a repair.
     pub repair: Option<Repair>,
+    /// An earlier state of the disk, to which it can return.
+    pub image: Option<Disk>,
     /// Applied entries, by index; contiguous.
     pub applied: BTreeMap<LogIndex, Entry>,
 }
@@ -104,6 +106,11 @@ pub struct Write {
 }
 
 impl Member {
+    /// Returns whether the member has lost data, and has not noticed that yet.
+    pub fn has_returned_to_image(&self) -> bool {
+        self.damaged.is_some() && self.repair.is_none()
+    }
+
     /// Returns whether a repair is complete. If the end of the log was lost, that needs a synced
     /// and applied entry that was appended after the restart.
     pub fn can_end_repair(&self) -> bool {
@@ -128,10 +135,11 @@ impl Hash for Member {
             disk_held,
             damaged,
             repair,
+            image,
             applied,
         } = self;
         (config, node, disk, written, disk_held, damaged, applied).hash(state);
-        (repair, writes.len(), deferred.len()).hash(state);
+        (repair, image, writes.len(), deferred.len()).hash(state);
         let oldest = writes.front().map_or(0, |write| write.persist.id.0);
         for Write { persist, reported } in writes {
             let Persist {

@@ -1,13 +1,15 @@
 //! Short random runs, one per seed.
 //!
 //! A run includes lost, duplicated and reordered messages, crashes, out-of-order write completions,
-//! membership changes, leadership transfers, snapshots, and disks that lose acknowledged data.
-//! `checker.rs` checks every step. At the end, all faults stop and the cluster must converge.
+//! membership changes, leadership transfers, snapshots, and disks that lose acknowledged data
+//! or return to an old image. `checker.rs` checks every step. At the end, all faults stop and the
+//! cluster must converge.
 
 use crate::cluster::Cluster;
 use crate::damage::Loss;
 use quorate_raft::{
-    Change, Config, Entry, Envelope, LogIndex, MemberId, Membership, RoleKind, SnapshotMeta, Term,
+    Change, Config, Entry, Envelope, LogIndex, MemberId, Membership, Message, RoleKind,
+    SnapshotMeta, Term,
 };
 use std::collections::BTreeMap;
 
@@ -86,7 +88,7 @@ impl Run {
             damage: false,
         };
         let voters = rng.pick(&[1, 2, 3, 3, 3, 4, 5]);
-        mix.damage = voters > 2 && !mix.changes && rng.chance(70);
+        mix.damage = voters > 2 && rng.chance(70);
         let base = SnapshotMeta {
             membership: Membership::of_voters((1..=voters).map(MemberId)),
             ..SnapshotMeta::default()
@@ -140,21 +142,8 @@ impl Run {
                 let id = self.rng.pick(&up);
                 let _ = self.cluster.read(id);
             }
+            91 if self.mix.damage && self.damaged.is_none() => self.lose_data(),
             91..94 if self.mix.changes => self.change(&up),
-            91 if self.mix.damage && self.damaged.is_none() => {
-                let id = MemberId(1 + u64::try_from(self.rng.below(5)).unwrap());
-                if self.cluster.member(id).disk.membership().is_voter(id) {
-                    if self.cluster.is_up(id) {
-                        self.cluster.crash(id, 0);
-                    }
-                    self.damage(id);
-                    // Test the worst case: crash the leader too, before it can repair the member.
-                    let up = self.cluster.up();
-                    if let Some(leader) = self.leader(&up).filter(|_| self.mix.crashes) {
-                        self.cluster.crash(leader, 0);
-                    }
-                }
-            }
             94 => self.transfer(&up),
             95 if self.mix.trims && !up.is_empty() => {
                 let id = self.rng.pick(&up);
@@ -168,6 +157,11 @@ impl Run {
             97 => self.cut_or_heal(),
             98 if self.cluster.load() => {}
             98 => self.snapshot(),
+            99 if self.rng.chance(50) => {
+                for id in up {
+                    self.cluster.announce_counts(id);
+                }
+            }
             _ => {
                 for id in up {
                     self.cluster.tick(id);
@@ -231,6 +225,54 @@ impl Run {
         }
     }
 
+    /// Damages a voter, takes an image of its disk, or returns it to an earlier image.
+    fn lose_data(&mut self) {
+        let id = MemberId(1 + u64::try_from(self.rng.below(5)).unwrap());
+        let members = (1..=6).map(MemberId);
+        let mut revertible =
+            members.filter_map(|id| Some((id, self.cluster.witness_against_image(id)?)));
+
+        if let Some((id, leader)) = revertible.next() {
+            self.stop(id);
+            self.cluster.revert(id);
+            self.damaged = Some(id);
+            self.deliver_heartbeats(leader, id);
+            self.cluster.reach(leader, id);
+        } else if self.rng.chance(30) {
+            for id in (1..=6).map(MemberId) {
+                self.cluster.take_image(id);
+            }
+            return;
+        } else if self.cluster.member(id).disk.membership().is_voter(id) {
+            self.stop(id);
+            self.damage(id);
+        } else {
+            return;
+        }
+
+        // Test the worst case: crash the leader too, before it can repair the member.
+        let up = self.cluster.up();
+        if let Some(leader) = self.leader(&up).filter(|_| self.mix.crashes) {
+            self.cluster.crash(leader, 0);
+        }
+    }
+
+    fn stop(&mut self, id: MemberId) {
+        if self.cluster.is_up(id) {
+            self.cluster.crash(id, 0);
+        }
+    }
+
+    /// Repeats the heartbeats that are in flight between two members.
+    fn deliver_heartbeats(&mut self, from: MemberId, to: MemberId) {
+        for envelope in self.cluster.network.clone() {
+            let is_heartbeat = matches!(envelope.message, Message::Heartbeat { .. });
+            if is_heartbeat && (envelope.from, envelope.to) == (from, to) {
+                self.cluster.deliver(envelope);
+            }
+        }
+    }
+
     /// Removes data from the disk of a stopped member, and starts the member under repair.
     fn damage(&mut self, id: MemberId) {
         let disk = &self.cluster.member(id).disk;
@@ -273,6 +315,18 @@ impl Run {
                 _ => Change::Remove(id),
             });
         }
+
+        let mut voters = self.cluster.node(leader).membership().voters.clone();
+        for change in &changes {
+            match *change {
+                Change::AddVoter(id) => voters.insert(id),
+                Change::AddLearner(id) | Change::Remove(id) => voters.remove(&id),
+            };
+        }
+        if self.mix.damage && voters.len() < 3 {
+            return;
+        }
+
         let expected = self.cluster.node(leader).status().membership_index;
         let _ = self.cluster.change(leader, &changes, expected, "ctx");
     }

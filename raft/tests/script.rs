@@ -86,6 +86,9 @@ impl goldenscript::Runner for Runner {
             }
             "restart" => self.restart(&mut args)?,
             "damage" => self.damage(&mut args)?,
+            "image" => self.cluster.take_image(args.id()?),
+            "revert" => self.cluster.revert(args.id()?),
+            "counts" => self.cluster.announce_counts(args.id()?),
             "repaired" => self.cluster.repaired(args.id()?),
             "propose" => said = self.propose(&mut args)?,
             "read" => said = self.read(&mut args)?,

@@ -48,8 +48,10 @@ impl Edition {
     pub const RARE_PATHS: Self = Self(15);
     /// Adds clients that give up, proxies, and the drill for clients that are rarely active.
     pub const QUIET_CLIENTS: Self = Self(16);
+    /// Adds old disk images, and membership changes in the drill that damages every voter.
+    pub const OLD_IMAGES: Self = Self(17);
     /// The edition of a seed that names none.
-    pub const LATEST: Self = Self::QUIET_CLIENTS;
+    pub const LATEST: Self = Self::OLD_IMAGES;
 }
 
 impl Default for Edition {

@@ -90,6 +90,7 @@ pub(crate) fn message(envelope: &Envelope) -> String {
         Message::ReadIndexResponse { read, floor: None } => {
             format!("read index request {} rejected", read.0)
         }
+        Message::Counted { last } => format!("counted {last}"),
         Message::Fetch { first, last } => format!("fetch {first} to {last}"),
         Message::Fetched { remnants, .. } => format!("{} remnants", remnants.len()),
         Message::Offer { prev, entries, .. } => format!("offer of {} after {prev}", entries.len()),

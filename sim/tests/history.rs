@@ -25,8 +25,6 @@ impl Machine {
             background: false,
             ..Options::default()
         };
-        // Read the membership before opening the store, as a real node does.
-        Store::peek_members(disk, "history").unwrap();
         let (store, opened) = Store::open(Arc::new(disk.clone()), "history", options).unwrap();
         let index = opened.mark.applied.index.0;
         Self { store, index }

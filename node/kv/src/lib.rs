@@ -112,7 +112,7 @@ pub use quorate_storage::archive::Archive;
 pub use reader::Reader;
 pub use rebuild::MEMBERS_ROW;
 pub use scans::Scanned;
-pub use store::{PendingLeap, Raise, Store};
+pub use store::{Examined, PendingLeap, Raise, Store};
 pub use types::*;
 pub use unread::{PLACEHOLDER, Unread};
 pub use values::{candidates_in_wal, reads_values, supply_from_wal};

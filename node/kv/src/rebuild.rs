@@ -25,10 +25,10 @@ use super::switch::{self, SWITCH_ROW};
 use super::types::{Interval, LeaseId};
 use bytes::Bytes;
 use quorate_base::codec::{Codec, DecodeError, Reader};
-use quorate_base::env::Disk;
+use quorate_base::env::{Disk, OpenMode};
 use quorate_base::feature_level::FeatureLevel;
 use quorate_storage::revision_log::{
-    Location, LogReader, MetaKind, Opened, Options, Recovered, Revision, RevisionLog,
+    Examined, Location, LogReader, MetaKind, Options, Recovered, Revision, RevisionLog,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
@@ -84,22 +84,30 @@ enum Pass {
 }
 
 impl Rebuild {
-    pub(super) fn open(
+    pub(super) fn read(
         disk: &Arc<dyn Disk>,
         dir: &str,
         options: Options,
-    ) -> Result<(Self, RevisionLog, Opened), Fatal> {
+        mode: OpenMode,
+    ) -> Result<(Self, Examined), Fatal> {
         let mut pass = Pass::First(0);
         loop {
             let records = (options.segment_bytes / SEGMENT_BYTES_PER_RECORD).clamp(1, 1 << 18);
             let mut rebuild = Self::new(records as usize, pass);
             let mut visit = |record: Recovered<'_>| rebuild.visit(&record);
-            let (log, opened) = RevisionLog::open(Arc::clone(disk), dir, options, &mut visit)?;
+            let log = RevisionLog::examine(Arc::clone(disk), dir, options, mode, &mut visit)?;
             if !rebuild.only_scans() {
-                return Ok((rebuild, log, opened));
+                return Ok((rebuild, log));
             }
             pass = Pass::Second(rebuild.compacted);
         }
+    }
+
+    pub(super) fn members(&self) -> Result<Members, Fatal> {
+        let members = self.members.as_deref().map(Members::decode).transpose();
+        Ok(members
+            .map_err(Fatal::UnreadableMembers)?
+            .unwrap_or_default())
     }
 
     fn only_scans(&self) -> bool {
@@ -344,13 +352,10 @@ impl Rebuild {
         for (&segment, &bytes) in &self.dead {
             log.note_dead(Location::new(segment, 0, bytes));
         }
+        let members = self.members()?;
         if let Some(error) = self.unreadable {
             return Err(Fatal::UnreadableRow(error));
         }
-        let members = match &self.members {
-            Some(bytes) => Members::decode(bytes).map_err(Fatal::UnreadableMembers)?,
-            None => Members::default(),
-        };
         let authors =
             Authors::read(&self.authors, self.settled_authors).map_err(Fatal::UnreadableAuthors)?;
         // The store had reached the compacted revision, even if no record of it remains.

@@ -39,7 +39,7 @@ use super::types::{LeaseId, Revision};
 use bytes::Bytes;
 use quorate_base::caller::Identity;
 use quorate_base::codec::{Codec, DecodeError, encoded};
-use quorate_base::env::Disk;
+use quorate_base::env::{Disk, OpenMode};
 use quorate_base::feature_level::FeatureLevel;
 use quorate_raft::{Entry, EntryId, LogIndex, Membership, Payload, SnapshotMeta};
 use quorate_storage::revision_log::{
@@ -69,11 +69,44 @@ pub struct Store {
     switch_parts: BTreeMap<u32, Bytes>,
 }
 
+/// A store that was read from disk, but is not open yet.
+pub struct Examined {
+    /// The last applied entry, and the snapshot that the store was installed from.
+    pub found: Opened,
+    /// The membership at that entry.
+    pub members: Members,
+    rebuild: rebuild::Rebuild,
+    log: revision_log::Examined,
+}
+
 impl Store {
     /// Opens the revision log in `dir` and rebuilds the index from it. The state is that of the
     /// last complete batch, and the caller replays the WAL from there.
     pub fn open(disk: Arc<dyn Disk>, dir: &str, options: Options) -> Result<(Self, Opened), Fatal> {
-        let (mut rebuild, log, opened) = rebuild::Rebuild::open(&disk, dir, options)?;
+        Self::recover(Self::examine(&disk, dir, options, OpenMode::Existing)?)
+    }
+
+    /// Reads the revision log in `dir` like [`Store::open`], but changes nothing.
+    pub fn examine(
+        disk: &Arc<dyn Disk>,
+        dir: &str,
+        options: Options,
+        mode: OpenMode,
+    ) -> Result<Examined, Fatal> {
+        let (rebuild, log) = rebuild::Rebuild::read(disk, dir, options, mode)?;
+        Ok(Examined {
+            found: log.found().clone(),
+            members: rebuild.members()?,
+            rebuild,
+            log,
+        })
+    }
+
+    /// Opens a store that was examined with [`OpenMode::Existing`].
+    pub fn recover(examined: Examined) -> Result<(Self, Opened), Fatal> {
+        let mut rebuild = examined.rebuild;
+        let (log, opened) = examined.log.open()?;
+
         let switch_parts = std::mem::take(&mut rebuild.switch.parts);
         let (state, tables) = rebuild.finish(&log.reader())?;
         let store = Self {
@@ -93,17 +126,6 @@ impl Store {
         store.check_supported(store.feature_level())?;
         store.compactor().prune_all();
         Ok((store, opened))
-    }
-
-    /// Reads the members from a revision log on disk without opening or changing the log. Also
-    /// returns the index of the last membership entry. Returns `None` if the log has no members.
-    pub fn peek_members(disk: &dyn Disk, dir: &str) -> Result<Option<(LogIndex, Members)>, Fatal> {
-        let row = revision_log::peek_row(disk, dir, MetaKind::Membership, MEMBERS_ROW)?;
-        let members = |(mark, bytes): (AppliedMark, Vec<u8>)| {
-            let members = Members::decode(&bytes).map_err(Fatal::UnreadableMembers)?;
-            Ok((mark.membership_index, members))
-        };
-        row.map(members).transpose()
     }
 
     /// Builds complete responses only for requests from `member`. Other commands are still

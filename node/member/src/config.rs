@@ -150,17 +150,18 @@ pub struct JwtSettings {
     pub ttl_ms: u64,
 }
 
-/// When a member compares its state with that of the others.
+/// The comparisons with other members that were requested. A member always makes them: at startup,
+/// and twice per election timeout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Comparing {
     /// Whether to compare once, after the member has started and caught up.
     pub at_start: bool,
-    /// The interval between state comparisons, in ms. If set, one also runs at startup.
+    /// The longest interval between two comparisons, in ms.
     pub every_ms: Option<u64>,
 }
 
 impl Comparing {
-    /// Returns whether any comparison is enabled, either at startup or periodically.
+    /// Returns whether any comparison was requested, either at startup or periodically.
     pub fn is_on(self) -> bool {
         self.at_start || self.every_ms.is_some()
     }

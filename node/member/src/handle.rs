@@ -41,6 +41,7 @@ impl Handle {
             Some(Arc::new(crate::Damage {
                 report,
                 fails_probes: true,
+                is_diverged: false,
             }))
         })
     }

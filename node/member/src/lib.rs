@@ -49,10 +49,12 @@ mod types;
 
 pub use cluster_clock::Reading;
 pub use driver::background::BackgroundThread;
-pub use driver::history::{HISTORY_DIR, RESTORE_DIR, other_logs, remove_tree};
+pub use driver::history::{HISTORY_DIR, RESTORE_DIR, remove_tree};
 pub use handle::Handle;
 pub use lifecycle::error::LifecycleError;
 pub use lifecycle::genesis::{WAL_DIR, from_static_list};
+pub use lifecycle::inspect::inspect;
+pub use lifecycle::plan::{Evidence, Missing, Plan, Source};
 pub use lifecycle::restore::adopt_history;
 pub use lifecycle::running::Running;
 pub use limits::Limits;

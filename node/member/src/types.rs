@@ -76,6 +76,13 @@ pub enum RequestError {
          member ID. Remove the member, and add a new one with an empty data directory"
     )]
     Stale,
+    /// The member's history differs from that of other members. Nothing was proposed.
+    #[error(
+        "this member's history differs from that of other members, so it does not serve. Use \
+         another endpoint. Keep its data directory, which may have the only copy of acknowledged \
+         writes"
+    )]
+    Diverged,
     /// The cluster recovered from quorum loss without this member; see [`Phase::Fenced`].
     #[error(
         "this member is fenced: its data directory is from epoch {epoch}, but the cluster \
@@ -108,6 +115,7 @@ impl RequestError {
             | Self::Repairing
             | Self::Doubted
             | Self::Stale
+            | Self::Diverged
             | Self::Fenced { .. } => false,
         }
     }
@@ -199,11 +207,11 @@ pub enum Phase {
     /// The member has lost part of its log or state. Until the leader has resent it, the member
     /// receives entries but does not vote or serve requests.
     Repairing,
-    /// Another voter does not recognize this member's data directory. The member does not
-    /// participate until a majority of the other voters has accepted or rejected it.
+    /// Another voter does not recognize this member's data directory, or has another history. The
+    /// member does not serve until a majority has accepted or rejected it.
     Doubted,
-    /// The directory is an older copy, or a new one under an existing ID. It cannot participate
-    /// (W7).
+    /// The directory is an older copy, a new one under an existing ID, or has another history than
+    /// a quorum. It cannot participate (W7).
     Stale,
     /// The directory is from an earlier epoch. The member does not vote, campaign or serve
     /// requests. It waits for `Recover` to start the new epoch, or to be replaced.
@@ -473,4 +481,6 @@ pub struct Damage {
     pub report: String,
     /// Whether the member should be reported as unhealthy, so that clients use another one.
     pub fails_probes: bool,
+    /// Whether the member does not serve because its history differs from that of others.
+    pub is_diverged: bool,
 }

@@ -329,9 +329,11 @@ impl Service {
     }
 
     pub(super) fn phase_reason(&self, member: &MemberStatus) -> RequestError {
+        let is_diverged = || self.handle.damage().is_some_and(|it| it.is_diverged);
         match member.phase {
             Phase::Unjoined => RequestError::Unjoined,
             Phase::Repairing => RequestError::Repairing,
+            Phase::Doubted | Phase::Stale if is_diverged() => RequestError::Diverged,
             Phase::Doubted => RequestError::Doubted,
             Phase::Stale => RequestError::Stale,
             Phase::Fenced => RequestError::Fenced {

@@ -453,6 +453,7 @@ impl From<RequestError> for Status {
             | RequestError::Repairing
             | RequestError::Doubted
             | RequestError::Stale
+            | RequestError::Diverged
             | RequestError::Fenced { .. } => {
                 Self::new(Code::Unavailable, format!("quorate: {error}"))
             }

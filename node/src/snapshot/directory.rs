@@ -3,10 +3,12 @@
 use super::error::Error;
 use quorate_backup::restore::Destination;
 use quorate_base::env::real::RealDisk;
+use quorate_base::env::{Disk, OpenMode};
 use quorate_kv::{Fatal, Pruned, Store};
-use quorate_member::{HISTORY_DIR, WAL_DIR};
+use quorate_member::{Evidence, HISTORY_DIR, Source, WAL_DIR};
+use quorate_storage::Recovered;
 use quorate_storage::revision_log::{Options, Replayable, Scrubbed, forget_watermark};
-use quorate_storage::salvage::Stopped;
+use quorate_storage::salvage::{Stopped, what_is_left};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -39,8 +41,72 @@ pub fn salvage(
     to: &Destination,
     progress: &mut dyn FnMut(u64) -> Result<(), Error>,
 ) -> Result<Salvaged, Error> {
-    let disk = RealDisk::new(dir);
-    let stopped = Stopped::open(&disk)?;
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(dir));
+    let stopped = Stopped::open(&*disk)?;
+    check_wal_dir(dir, wal_dir)?;
+
+    let wal = RealDisk::new(wal_dir.unwrap_or(dir));
+    let (log, unread) = match stopped.read_log(&wal, WAL_DIR) {
+        Ok(log) => (log, None),
+        Err(why) => (Recovered::default(), Some(why)),
+    };
+    let identity = stopped.identity();
+    let options = Options {
+        repairs: true,
+        ..to.options
+    };
+    let evidence = Evidence {
+        disk: &disk,
+        log: &log,
+        cluster_uuid: identity.map(|identity| identity.cluster_uuid),
+        options,
+        mode: OpenMode::ReadOnly,
+    };
+    let plan = evidence.plan().map_err(|error| unusable(&error))?;
+    let entries = plan.entries.ok().filter(|_| unread.is_none());
+
+    let (from, is_sealed) = match plan.source {
+        Source::Log(from, _) => (Some(from), false),
+        Source::Empty if entries.is_some() => (None, false),
+        Source::Sealed(_) => (Some(HISTORY_DIR.to_owned()), true),
+        Source::Empty | Source::Leader => (Some(HISTORY_DIR.to_owned()), false),
+    };
+    if let Some(from) = from.filter(|from| dir.join(from).is_dir()) {
+        stopped.copy(&from, &*to.disk, to.dir, progress)?;
+    }
+
+    let is_cut_short = plan.state_damage.is_some();
+    let mut store = open_copy(to, options, is_sealed && entries.is_some())?;
+    verify(&store, &stopped, &wal)?;
+    let (entries, loss) = match entries {
+        Some(entries) => (entries, None),
+        None => what_is_left(&log, store.applied()),
+    };
+    for entry in &entries {
+        store.replay(entry)?;
+    }
+    if store.applied().index.0 == 0 {
+        return Err(unusable(&"it is missing or empty"));
+    }
+
+    store.end_batch();
+    store.log().flush_all()?;
+    rewrite_damaged(&mut store)?;
+
+    let loss = unread.or(loss).map(|why| match is_cut_short {
+        true => format!("the end of its revision log is lost, and its write-ahead log {why}"),
+        false => format!("its write-ahead log {why}"),
+    });
+    let has_left = identity.is_some_and(|identity| identity.removed || identity.stale);
+    let has_peers = store.reader().members().members.len() > 1 || has_left;
+    Ok(Salvaged {
+        store,
+        loss,
+        has_peers,
+    })
+}
+
+fn check_wal_dir(dir: &Path, wal_dir: Option<&Path>) -> Result<(), Error> {
     if let (None, Ok(link)) = (wal_dir, dir.join(WAL_DIR).read_link()) {
         let text = format!(
             "its member has used --wal-dir={}. Set --source-wal-dir to that directory, or to the \
@@ -57,75 +123,25 @@ pub fn salvage(
         );
         return Err(io::Error::other(text).into());
     }
-    let is_repairing = !quorate_member::other_logs(&disk)
-        .map_err(io::Error::other)?
-        .is_empty();
-    let lacks_data = |why: &str| match is_repairing {
-        true => unusable(&format!(
-            "{why}, and an unfinished repair has left another one next to it. Start the member \
-             once, which uses that one if it is intact"
-        )),
-        false => unusable(&why),
-    };
-    if !dir.join(HISTORY_DIR).is_dir() {
-        return Err(lacks_data("it is missing"));
-    }
-    stopped.copy(HISTORY_DIR, &*to.disk, progress)?;
-    let wal = RealDisk::new(wal_dir.unwrap_or(dir));
-    let (mut store, is_cut_short) = open_copy(to, |log| {
-        stopped
-            .entries_after(&wal, WAL_DIR, log.sealed)
-            .loss
-            .is_none()
-    })?;
-    verify(&store, &stopped, &wal)?;
-    let remainder = stopped.entries_after(&wal, WAL_DIR, store.applied());
-    for entry in &remainder.entries {
-        store.replay(entry)?;
-    }
-    if store.applied().index.0 == 0 {
-        return Err(lacks_data("it is empty"));
-    }
-    store.end_batch();
-    store.log().flush_all()?;
-    rewrite_damaged(&mut store)?;
-    let loss = remainder.loss.map(|why| match is_cut_short {
-        true => format!("the end of its revision log is lost, and its write-ahead log {why}"),
-        false => format!("its write-ahead log {why}"),
-    });
-    let has_peers = store.reader().members().members.len() > 1 || stopped.has_left();
-    Ok(Salvaged {
-        store,
-        loss,
-        has_peers,
-    })
+    Ok(())
 }
 
-/// Opens the copy as a start would. Also returns whether it lacks data that was synced.
-fn open_copy(
-    to: &Destination,
-    can_replay: impl Fn(&Replayable) -> bool,
-) -> Result<(Store, bool), Error> {
-    let options = Options {
-        repairs: true,
-        ..to.options
-    };
+/// Opens the copy. Unless the WAL rebuilds a damaged active segment, keeps what is left of that.
+fn open_copy(to: &Destination, options: Options, is_rebuilt: bool) -> Result<Store, Error> {
     let open = || Store::open(Arc::clone(&to.disk), to.dir, options);
     let error = match open() {
         Err(Fatal::Log(error)) if error.is_damage() => error,
-        opened => return Ok((opened?.0, false)),
+        opened => return Ok(opened?.0),
     };
+
     forget_watermark(&*to.disk, to.dir)?;
-    if let Some(log) =
-        Replayable::find(&*to.disk, to.dir).filter(|replayable| replayable.repairs(&error))
-    {
-        // If the WAL is incomplete too, prefer what is left of the active segment.
-        if can_replay(&log) || open().is_err() {
-            log.discard_active(&*to.disk, options.identity, None)?;
-        }
+    let sealed = Replayable::find(&*to.disk, to.dir).filter(|log| log.repairs(&error));
+    if let Some(log) = sealed.filter(|_| is_rebuilt || open().is_err()) {
+        log.discard_active(&*to.disk, options.identity, None)?;
     }
+
     let (store, _) = open().map_err(|error| unusable(&without_remedy(&error)))?;
-    Ok((store, true))
+    Ok(store)
 }
 
 /// Reads every record of the copy, and takes damaged values from the WAL.

@@ -53,6 +53,8 @@ pub struct Report {
     pub damaged_files: Vec<String>,
     /// The reason why a start would reject the directory, whatever other members have.
     pub refused: Option<String>,
+    /// How a start would repair the directory. `None` if it needs no repair, or is rejected.
+    pub repair: Option<String>,
 }
 
 /// The content and condition of a data directory's identity file.
@@ -153,7 +155,7 @@ pub fn verify(disk: &dyn Disk, dir: &str, history: &str) -> Result<Report, Error
     let refused = match &copies {
         Copies::Good(record, _) => {
             let is_member = identity::member_identity(record).is_some();
-            let peers = PeersSeen::verify(disk, record.owner, is_member);
+            let peers = PeersSeen::examine(disk, record.owner, is_member);
             peers.err().map(|error| error.to_string())
         }
         Copies::None | Copies::Bad | Copies::Mixed | Copies::Newer(_) => Some(format!(
@@ -232,6 +234,7 @@ fn report(directory: String, copies: &Copies, member: Option<Identity>, found: &
         },
         damaged_files: Vec::new(),
         refused,
+        repair: None,
     }
 }
 
@@ -400,6 +403,9 @@ impl Report {
         }
         for damage in &self.damaged_files {
             writeln!(f, "damaged      {damage}")?;
+        }
+        if let Some(how) = &self.repair {
+            writeln!(f, "repair       {how}")?;
         }
         if let Some(why) = &self.refused {
             return writeln!(f, "verdict      the member cannot start: {why}");

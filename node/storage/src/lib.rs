@@ -52,6 +52,6 @@ pub use error::Error;
 pub use identity::{DataDir, FILES as IDENTITY_FILES, FeatureLevelWriter, Identity, Opened};
 pub use lock::Lock;
 pub use peer_addresses::{PeerAddress, PeerAddresses};
-pub use peers::{PeerDecision, PeerRefusal, PeersSeen};
+pub use peers::{KnownPeers, PeerDecision, PeerRefusal, PeersSeen};
 pub use recovery::Verdict;
 pub use wal::{DamagedRange, Examined, PAYLOAD_BYTES_MAX, Position, Recovered, Wal, WalOptions};

@@ -1,4 +1,4 @@
-//! The IP address at which each peer was last reached, so that a restart does not depend on DNS.
+//! Where each peer was last reached, so that a restart depends neither on DNS nor on an intact log.
 //!
 //! An address is only a hint, because the handshake verifies the peer. A missing or damaged file
 //! therefore counts as empty.
@@ -23,7 +23,7 @@ pub struct PeerAddress {
 /// The last working address of each peer, by member ID.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerAddresses {
-    /// The peers whose URLs have a host name.
+    /// The peers that have been reached. Before 0.4.0, only those whose URLs have a host name.
     pub by_member: BTreeMap<u64, PeerAddress>,
 }
 

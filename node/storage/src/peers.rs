@@ -117,6 +117,31 @@ codec! {
     struct Kept { seen, seeds }
 }
 
+impl Kept {
+    fn known(&self) -> KnownPeers {
+        KnownPeers {
+            seen: self.seen.keys().copied().collect(),
+            has_seeds: !self.seeds.is_empty(),
+        }
+    }
+}
+
+/// What a data directory knows about other members, apart from its logs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KnownPeers {
+    /// The peers that have ever connected.
+    pub seen: BTreeSet<MemberId>,
+    /// Whether the member had the addresses of others when it was created.
+    pub has_seeds: bool,
+}
+
+impl KnownPeers {
+    /// Returns whether the cluster has ever had another member.
+    pub fn knows_others(&self) -> bool {
+        !self.seen.is_empty() || self.has_seeds
+    }
+}
+
 impl Small for Kept {
     const MAGIC: [u8; 7] = *b"QRT-PER";
 }
@@ -178,13 +203,18 @@ impl PeersSeen {
         Ok(found)
     }
 
-    /// Fails as [`PeersSeen::open`] would, without changing anything.
-    pub(crate) fn verify(
+    /// Reads the list without changing anything.
+    ///
+    /// # Errors
+    /// The same as [`PeersSeen::open`].
+    pub fn examine(
         disk: &dyn Disk,
         directory_id: [u8; 16],
         must_exist: bool,
-    ) -> Result<(), Error> {
-        Self::read(disk, directory_id, must_exist, OpenMode::ReadOnly).map(drop)
+    ) -> Result<KnownPeers, Error> {
+        let found = Self::read(disk, directory_id, must_exist, OpenMode::ReadOnly)?;
+        let known = found.newest().map(|record| record.content.known());
+        Ok(known.unwrap_or_default())
     }
 
     /// Rewrites a damaged copy of the list.
@@ -231,9 +261,9 @@ impl PeersSeen {
         &self.kept().seeds
     }
 
-    /// Returns whether the list has any recorded peer or seed address.
-    pub fn knows_others(&self) -> bool {
-        !self.kept().seen.is_empty() || !self.seeds().is_empty()
+    /// Returns what the list says about other members.
+    pub fn known(&self) -> KnownPeers {
+        self.kept().known()
     }
 
     /// Decides whether to accept a peer. A newly accepted incarnation is durable on return. A peer
@@ -311,7 +341,7 @@ mod tests {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()));
         let seeds = ["http://a:1".to_owned()];
         open(&disk, false).unwrap().begin(&seeds).unwrap();
-        assert!(open(&disk, true).unwrap().knows_others());
+        assert!(open(&disk, true).unwrap().known().knows_others());
     }
 
     #[test]
@@ -319,7 +349,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()));
         let mut seen = open(&disk, false).unwrap();
-        assert!(!seen.knows_others());
+        assert!(!seen.known().knows_others());
         let error = open(&disk, true).err().expect("a member had one");
         assert!(
             error.is_refusal() && error.to_string().contains("none"),
@@ -337,13 +367,13 @@ mod tests {
         let by_hand = || std::fs::write(root.path().join(PEERS_FILE), "none\n").unwrap();
         by_hand();
         assert!(
-            open(&disk, true).unwrap().knows_others(),
+            open(&disk, true).unwrap().known().knows_others(),
             "the copy is good"
         );
         by_hand();
         std::fs::write(root.path().join("peers.copy"), "damaged").unwrap();
         for _ in 0..2 {
-            assert!(!open(&disk, true).unwrap().knows_others());
+            assert!(!open(&disk, true).unwrap().known().knows_others());
         }
     }
 
@@ -406,7 +436,7 @@ mod tests {
                 std::fs::write(&list, damaged).unwrap();
                 std::fs::write(&copy, &whole).unwrap();
                 let seen = open(&disk, true).expect("the copy is whole");
-                assert!(seen.knows_others(), "byte {at}");
+                assert!(seen.known().knows_others(), "byte {at}");
                 for file in [&list, &copy] {
                     std::fs::write(file, damaged).unwrap();
                 }
@@ -455,7 +485,7 @@ mod tests {
         assert_eq!(decision, PeerDecision::Accept);
         disk.stop_after(0);
         assert!(seen.retain(&BTreeSet::new()).is_err());
-        assert!(seen.knows_others(), "nor is it forgotten");
+        assert!(seen.known().knows_others(), "nor is it forgotten");
     }
 
     #[test]

@@ -61,15 +61,16 @@ pub struct Evidence {
 }
 
 /// The condition of a WAL or one of its segments at startup, ordered from best to worst.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
     /// Only preallocated zeros follow the last valid record, so nothing needs repair.
+    #[default]
     CleanEnd,
     /// The tail was never synced, and so never acknowledged. It is truncated.
     Torn,
     /// Synced records are damaged. Nothing is truncated. The member is *repairing*: it
-    /// acknowledges nothing until it has the entries in doubt again. A single voter halts.
+    /// acknowledges nothing until it has the entries in doubt again.
     Corrupt,
 }
 
@@ -78,10 +79,7 @@ impl fmt::Display for Verdict {
         f.write_str(match self {
             Self::CleanEnd => "clean end",
             Self::Torn => "torn end: the unsynced tail will be truncated at the next start",
-            Self::Corrupt => {
-                "corrupt: the member will repair its log from a peer, or exit if it is the \
-                 only voter"
-            }
+            Self::Corrupt => "corrupt: the member must repair its log",
         })
     }
 }

@@ -5,13 +5,13 @@
 use crate::error::{Error, IoContext};
 use crate::format;
 use crate::guard;
-use crate::identity::{self, Copies};
+use crate::identity::{self, Copies, Identity};
 use crate::inspect::log_id_of_segments;
 use crate::lock::{self, Lock};
 use crate::recovery::Verdict;
-use crate::wal::{load, payloads, remains};
+use crate::wal::{Recovered, load, payloads, remains};
 use quorate_base::env::{Disk, OpenMode, read_full};
-use quorate_raft::{Entry, EntryId, Payload, Remnant, entries_between};
+use quorate_raft::{Entry, EntryId, Payload, Remnant};
 
 const COPY_BYTES: usize = 1 << 20;
 
@@ -19,14 +19,6 @@ const COPY_BYTES: usize = 1 << 20;
 pub struct Stopped<'d> {
     disk: &'d dyn Disk,
     _lock: Option<Lock>,
-}
-
-/// The write-ahead log entries that follow the last applied entry.
-pub struct Remainder {
-    /// The entries, whether or not they are known to be committed.
-    pub entries: Vec<Entry>,
-    /// Describes the damage to the WAL, if acknowledged entries may be missing from `entries`.
-    pub loss: Option<String>,
 }
 
 impl<'d> Stopped<'d> {
@@ -46,15 +38,17 @@ impl<'d> Stopped<'d> {
         }
     }
 
-    /// Durably copies the files in directory `dir` to the disk `to`. `progress` is called with the
-    /// size of each copied block, and can cancel the copy by returning an error.
+    /// Durably copies the files in directory `dir` to `to_dir` of `to`. `progress` is called with
+    /// the size of each copied block, and can cancel the copy by returning an error.
     pub fn copy<E: From<Error>>(
         &self,
         dir: &str,
         to: &dyn Disk,
+        to_dir: &str,
         progress: &mut dyn FnMut(u64) -> Result<(), E>,
     ) -> Result<(), E> {
-        to.create_dir(dir).context("create", || to.display(dir))?;
+        to.create_dir(to_dir)
+            .context("create", || to.display(to_dir))?;
         let mut buffer = vec![0; COPY_BYTES];
         for name in self.disk.list(dir).map_err(Error::read(dir))? {
             let path = format!("{dir}/{name}");
@@ -64,9 +58,10 @@ impl<'d> Stopped<'d> {
             }
             let source = self.disk.open(&path, OpenMode::ReadOnly);
             let source = source.map_err(Error::read(&path))?;
-            let shown = || to.display(&path);
+            let to_path = format!("{to_dir}/{name}");
+            let shown = || to.display(&to_path);
             let copy = to
-                .open(&path, OpenMode::CreateNew)
+                .open(&to_path, OpenMode::CreateNew)
                 .context("create", shown)?;
             let mut offset = 0;
             while let count @ 1.. =
@@ -79,25 +74,35 @@ impl<'d> Stopped<'d> {
             }
             copy.sync_all().context("sync", shown)?;
         }
-        Ok(to.sync_dir(dir).context("sync", || to.display(dir))?)
+        Ok(to.sync_dir(to_dir).context("sync", || to.display(to_dir))?)
     }
 
-    /// Returns whether the member was removed from its cluster, or its data directory is stale.
-    pub fn has_left(&self) -> bool {
-        match identity::read(self.disk, OpenMode::ReadOnly).map(|read| Copies::of(&read)) {
-            Ok(Copies::Good(record, _)) => identity::member_identity(&record)
-                .is_some_and(|identity| identity.removed || identity.stale),
-            _ => false,
+    /// Returns the member's identity, if that is readable.
+    pub fn identity(&self) -> Option<Identity> {
+        match Copies::of(&identity::read(self.disk, OpenMode::ReadOnly).ok()?) {
+            Copies::Good(record, _) => identity::member_identity(&record),
+            _ => None,
         }
     }
 
-    /// Returns the entries of the write-ahead log in `dir` of `wal` that follow `applied`.
-    pub fn entries_after(&self, wal: &dyn Disk, dir: &str, applied: EntryId) -> Remainder {
-        self.read_log(wal, dir, applied).unwrap_or_else(|error| {
-            let entries = Vec::new();
-            let loss = Some(format!("is unreadable ({error})"));
-            Remainder { entries, loss }
-        })
+    /// Reads the write-ahead log in `dir` of `wal`.
+    ///
+    /// # Errors
+    /// The reason why it has no usable entry, such as "is missing".
+    pub fn read_log(&self, wal: &dyn Disk, dir: &str) -> Result<Recovered, String> {
+        let found = self.log_id(wal, dir);
+        let found = found.and_then(|id| load(wal, dir, id, true, OpenMode::ReadOnly));
+        let mut found = found.map_err(|error| format!("is unreadable ({error})"))?;
+        if found.survey.segments.is_empty() {
+            return Err("is missing".to_owned());
+        }
+
+        let mut log = found.take_recovered(wal, dir);
+        if found.foreign.is_some() {
+            log.verdict = Verdict::Corrupt;
+            log.remains.end = None;
+        }
+        Ok(log)
     }
 
     /// Like [`payloads`], for the write-ahead log of this directory.
@@ -113,50 +118,22 @@ impl<'d> Stopped<'d> {
         };
         Ok(log_id)
     }
+}
 
-    fn read_log(&self, wal: &dyn Disk, dir: &str, applied: EntryId) -> Result<Remainder, Error> {
-        let log_id = self.log_id(wal, dir)?;
-        let found = load(wal, dir, log_id, true, OpenMode::ReadOnly)?;
-        if found.verdict() == Verdict::Corrupt && found.foreign.is_none() {
-            // The damage loses nothing if it is only in applied entries.
-            let remains = remains::collect(&found.survey);
-            if let Some(entries) = remains
-                .end
-                .and_then(|end| entries_between(remains.remnants, applied, end))
-            {
-                return Ok(Remainder {
-                    entries,
-                    loss: None,
-                });
-            }
-        }
-        let base = found.folded.base.as_ref().map(|base| base.last);
-        let mut ids = std::iter::once(base.unwrap_or_default())
-            .chain(found.folded.entries.iter().map(|entry| entry.id));
-        let first = ids.position(|id| id == applied);
-        let loss = if found.survey.segments.is_empty() {
-            Some("is missing")
-        } else if found.verdict() == Verdict::Corrupt || found.foreign.is_some() {
-            Some("is damaged")
-        } else {
-            first
-                .is_none()
-                .then_some("does not continue the revision log")
-        };
-        let lost = found
-            .folded
-            .salvaged
-            .iter()
-            .filter(|it| it.id.index > applied.index)
-            .count();
-        let loss = loss.map(|why| match lost {
-            0 => why.to_owned(),
-            _ => format!("{why}, and {lost} entries after the damage are dropped"),
-        });
-        let mut entries = found.folded.entries;
-        entries.drain(..first.unwrap_or(entries.len()));
-        Ok(Remainder { entries, loss })
+/// Returns the intact entries after `applied`, and the reason if later ones may be lost.
+pub fn what_is_left(log: &Recovered, applied: EntryId) -> (Vec<Entry>, Option<String>) {
+    if let Some(entries) = log.all_after(applied) {
+        return (entries, None);
     }
+
+    let is_lost = |entry: &&Entry| entry.id.index > applied.index;
+    let why = match log.salvaged.iter().filter(is_lost).count() {
+        _ if log.verdict != Verdict::Corrupt => "does not continue the revision log".to_owned(),
+        0 => "is damaged".to_owned(),
+        lost => format!("is damaged, and {lost} entries after the damage are dropped"),
+    };
+    let intact = log.intact_after(applied).unwrap_or_default();
+    (intact.to_vec(), Some(why))
 }
 
 /// Returns all that the WAL in `dir` has of any entries, even between damaged ones. It may be open.

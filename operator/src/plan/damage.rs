@@ -5,6 +5,7 @@
 
 use super::{Facts, Note, Reason, Step, note};
 use crate::ids::Slot;
+use crate::observed::{NodeState, Refusing};
 
 /// Returns why a step that removes a member or deletes a volume must wait, if it must.
 pub(super) fn hold(facts: &Facts, step: &Step) -> Option<Note> {
@@ -21,10 +22,25 @@ pub(super) fn hold(facts: &Facts, step: &Step) -> Option<Note> {
     {
         return None;
     }
+    // A stale member reports damage only if its history differs from that of a quorum.
+    let state = facts
+        .observed
+        .nodes
+        .get(&slot)
+        .and_then(|node| node.known());
+    let is_stale = state.is_some_and(|node| {
+        matches!(
+            node.state,
+            NodeState::Refusing {
+                why: Refusing::RolledBack,
+                ..
+            }
+        )
+    });
     let message = format!(
         "The data of {} is kept, because it may have the only intact copy of a record. {}",
         facts.pod(slot),
-        report(facts, Some(slot))?
+        report(facts, Some(slot).filter(|_| !is_stale))?
     );
     Some(note(Reason::DataDamaged, message))
 }

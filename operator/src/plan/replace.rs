@@ -105,7 +105,7 @@ fn by_node(facts: &Facts, member: MemberId, slot: Slot) -> Option<(String, Repai
             message,
             ..
         } => {
-            let what = format!("its data directory is an old copy: {message}");
+            let what = format!("its data directory is stale: {message}");
             Some((what, repair.lost_volume))
         }
         _ => None,

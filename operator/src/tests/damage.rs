@@ -44,3 +44,18 @@ fn only_damaged_member_can_be_removed() {
     world.converge(500).unwrap();
     assert_eq!(world.voters().len(), 3);
 }
+
+#[test]
+fn stale_member_is_replaced_unless_its_history_differs() {
+    for has_diverged in [false, true] {
+        let mut world = World::new(3);
+        world.converge(500).unwrap();
+        world.stale_member = world.volumes[&Slot(2)].joined.map(|(_, member)| member);
+        world.damaged = has_diverged.then_some(Slot(2));
+
+        assert_eq!((0..100).any(|_| step(&mut world)), !has_diverged);
+        let notes = world.pass().notes;
+        let is_explained = notes.iter().any(|it| it.reason == Reason::DataDamaged);
+        assert_eq!(is_explained, has_diverged);
+    }
+}

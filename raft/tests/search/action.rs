@@ -27,6 +27,8 @@ pub enum Event {
     Damage,
     /// The member restarts without one entry that has another copy, and knows where its log ended.
     Rot,
+    /// The member restarts from the image that the scenario has taken, and a leader reaches it.
+    Revert,
     /// A member under repair asks its peers for an entry.
     RepairTick,
     /// A message to the member arrives, and also stays in the network.
@@ -52,6 +54,7 @@ pub enum Action {
     Trim,
     Crash { keep: usize },
     Lose(Loss),
+    Revert { leader: MemberId },
 }
 
 /// Returns the actions that complete the pending work of member `id`. They need no budget.
@@ -112,6 +115,10 @@ impl Event {
                 });
                 Vec::from_iter(spare.map(|entry| Action::Lose(Loss::Records(1 << entry.index.0))))
             }
+            Self::Revert => {
+                let leader = cluster.witness_against_image(id);
+                Vec::from_iter(leader.map(|leader| Action::Revert { leader }))
+            }
             Self::RepairTick => only_if(node.is_repairing(), Action::Tick),
             Self::Duplicate => incoming(cluster, id).map(Action::Duplicate).collect(),
         }
@@ -151,6 +158,11 @@ impl Action {
                 cluster.crash(id, 0);
                 cluster.start_damaged(id, loss);
             }
+            Self::Revert { leader } => {
+                cluster.crash(id, 0);
+                cluster.revert(id);
+                cluster.reach(leader, id);
+            }
         }
     }
 
@@ -177,6 +189,9 @@ impl Action {
             Self::Trim => format!("trim {id}"),
             Self::Crash { keep } => format!("crash {id} keep={keep}\nrestart {id}"),
             Self::Lose(loss) => format!("crash {id}\ndamage {id} {}", loss.arguments()),
+            Self::Revert { leader } => {
+                format!("crash {id}\nrevert {id}\ncounts {leader}\ndeliver to={id} kind=counted")
+            }
         }
     }
 }

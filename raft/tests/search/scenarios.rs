@@ -3,7 +3,7 @@
 use super::Scenario;
 use super::action::Event::{
     Campaign, Crash, Damage, Duplicate, ForgetLeader, LeaderTick, Propose, Read, RepairTick,
-    Replace, Rot, TransferTo, Trim,
+    Replace, Revert, Rot, TransferTo, Trim,
 };
 
 const ALL: &[u64] = &[1, 2, 3, 4];
@@ -217,6 +217,39 @@ fn damaged_majority() {
         budgets: &[(Rot, &[2, 3], [2, 2]), (Crash, ALL, [0, 2])],
     }
     .search("damaged_majority");
+}
+
+/// Member 2 has lost the end of its log, and its disk is slow while it is repaired.
+#[test]
+fn repair_with_writes() {
+    Scenario {
+        cluster: "voters=3",
+        start: "campaign 1; settle; partition 3 from 1 2; propose 1 a; settle; heal;
+            forget-leader 3; crash 2; damage 2 from=2; hold-disk 2",
+        budgets: &[
+            (Propose, &[1], [1, 1]),
+            (Campaign, &[3], [1, 1]),
+            (Crash, &[2], [0, 1]),
+        ],
+    }
+    .search("repair_with_writes");
+}
+
+/// Members 1 and 2 have committed an entry without 3, and 2 has an image from before it.
+#[test]
+fn old_image() {
+    Scenario {
+        cluster: "voters=3",
+        start: "campaign 1; settle; image 2; partition 3 from 1 2; propose 1 a; settle; heal;
+            forget-leader 3",
+        budgets: &[
+            (Revert, &[2], [1, 1]),
+            (Campaign, &[3], [1, 1]),
+            (Propose, &[1], [0, 1]),
+            (Crash, &[1, 2], [1, 1]),
+        ],
+    }
+    .search("old_image");
 }
 
 /// A heartbeat of the leader's earlier term is still in flight.

@@ -47,7 +47,6 @@ pub fn start(world: &Arc<World>) {
         config.advertise_peer_urls = vec![peer_url(world, machine)];
         config.snapshot_catchup_entries = world.options.kept_entries;
         config.rollback_window_ms = world.options.rollback_window_ms;
-        config.comparison.every_ms = world.options.compares.then_some(1500);
         *machine.program.lock() = Some(Program {
             config,
             settings_file: None,

@@ -14,8 +14,8 @@
 //! the store (`revisions`). So are the restores of `backups`.
 //!
 //! Some promises hold only in a healthy cluster. Drills check them after healing: `failover`,
-//! `availability`, `quiet_clients`, `removal`, `fast_clocks`, `last_upload`, `no_space`, `rot` and
-//! `lost_segment`.
+//! `availability`, `quiet_clients`, `removal`, `fast_clocks`, `last_upload`, `no_space`, `rot`,
+//! `lost_segment`, `old_image` and `two_histories`.
 
 mod admin;
 mod availability;
@@ -41,6 +41,7 @@ mod moves;
 mod network;
 mod no_space;
 mod observer;
+mod old_image;
 mod options;
 mod permissions;
 mod plain_calls;
@@ -52,6 +53,7 @@ mod switch;
 mod tenants;
 mod threads;
 mod traps;
+mod two_histories;
 mod upgrades;
 mod watchers;
 mod world;
@@ -204,7 +206,13 @@ fn history(world: &Arc<World>, etcd: Option<Arc<World>>) -> Result<Summary, Viol
     world.observer.skip_repeats();
     world.eventually(HEALING_MS_MAX, || has_healed(world, kubernetes.as_deref()))?;
     run_drills(world, backups.as_deref())?;
-    judge(world)
+    let summary = judge(world)?;
+
+    // This drill loses acknowledged writes, so it comes after the check of all responses.
+    if world.options.has_history_drill {
+        two_histories::drill(world)?;
+    }
+    Ok(summary)
 }
 
 fn run_drills(world: &Arc<World>, backups: Option<&Backups>) -> Result<(), Violation> {
@@ -250,6 +258,10 @@ fn run_drills(world: &Arc<World>, backups: Option<&Backups>) -> Result<(), Viola
     }
     if world.options.has_segment_drill {
         lost_segment::drill(world)?;
+        heal()?;
+    }
+    if world.options.has_image_drill {
+        old_image::drill(world)?;
         heal()?;
     }
     Ok(())

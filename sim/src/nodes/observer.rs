@@ -43,6 +43,8 @@ struct State {
     digests: BTreeMap<(Option<char>, u64), u64>,
     violation: Option<Violation>,
     has_ended: bool,
+    /// Whether a drill has given the members different histories on purpose.
+    allows_divergence: bool,
     /// The lines traced so far, without their digits. It is set while repeated lines are omitted.
     noted: Option<BTreeSet<String>>,
 }
@@ -92,6 +94,11 @@ impl Observer {
         self.state.lock().noted = None;
     }
 
+    /// Stops comparing the nodes' state hashes.
+    pub fn allow_divergence(&self) {
+        self.state.lock().allows_divergence = true;
+    }
+
     /// Reports a violation unless a condition holds. The trace ends with the first one.
     pub fn ensure(&self, holds: bool, property: &'static str, what: impl FnOnce() -> String) {
         if !holds {
@@ -115,6 +122,10 @@ impl Observer {
     }
 
     fn applied(&self, machine: &str, Applied { index, digest }: Applied) {
+        if self.state.lock().allows_divergence {
+            return;
+        }
+
         let place = (machine.chars().next(), index);
         let first = *self.state.lock().digests.entry(place).or_insert(digest);
         self.ensure(first == digest, "state-hash", || {

@@ -73,8 +73,6 @@ pub struct Options {
     pub starvation: bool,
     /// Whether clients ask the leader which members can stop without breaking the quorum.
     pub stop_questions: bool,
-    /// Whether members compare their states. A mismatch raises an alarm that stops all writes.
-    pub compares: bool,
     /// The number of watch clients.
     pub watchers: u64,
     /// The number of clients that hold leases.
@@ -107,6 +105,12 @@ pub struct Options {
     pub has_space_drill: bool,
     /// Whether every voter is damaged at the end of the run.
     pub has_rot_drill: bool,
+    /// The number of voters that are replaced between that drill's writes.
+    pub rot_replacements: u64,
+    /// Whether one voter of the healed cluster returns to an old image of its disk.
+    pub has_image_drill: bool,
+    /// Whether a quorum returns to old images, after all other checks.
+    pub has_history_drill: bool,
     /// Whether a running voter loses a sealed segment at the end of the run.
     pub has_segment_drill: bool,
     /// Whether a mover stops for good in the healed clusters. It needs moves.
@@ -171,6 +175,9 @@ const KINDS: &[Kind<Options>] = kinds! {
     "proxies": has_proxies = false;
     "abandon-drill": has_abandon_drill = false;
     "segment-drill": has_segment_drill = false;
+    "history-drill": has_history_drill = false;
+    "image-drill": has_image_drill = false;
+    "rot-replacements": rot_replacements = 0;
     "rot-drill": has_rot_drill = false;
     "space-drill": has_space_drill = false;
     "dns": has_dns = false;
@@ -280,7 +287,8 @@ impl Options {
         if self.edition >= Edition::WATCHES {
             self.watchers = maybe(tape, 700, &[1, 3]);
             self.holders = maybe(tape, 600, &[1, 4]);
-            self.compares = tape.chance(500);
+            // Recorded seeds depend on the number of draws.
+            tape.chance(500);
         }
         if self.has_levels && !self.operator {
             self.upgrades_ms = maybe(tape, 300, &[1000, 4000]);
@@ -337,6 +345,24 @@ impl Options {
             // An older version relies on the timeouts of its sockets.
             self.has_proxies = self.has_levels && self.upgrades_ms == 0 && tape.chance(300);
         }
+        if self.edition >= Edition::OLD_IMAGES {
+            self.draw_old_images(tape);
+        }
+    }
+
+    /// Chooses the drills that need three voters with the current binary, and one cluster.
+    fn draw_old_images(&mut self, tape: &mut Tape) {
+        let is_alone = !self.operator && !self.has_moves && !self.has_switch;
+        if !is_alone || !self.has_levels || self.voters < 3 {
+            return;
+        }
+
+        if self.has_rot_drill {
+            self.rot_replacements = tape.below(4);
+        } else {
+            self.has_image_drill = tape.chance(700);
+        }
+        self.has_history_drill = tape.chance(300);
     }
 
     /// Chooses the options without which the release list would reach some marks too rarely.

@@ -3,11 +3,12 @@
 //! The cluster must recover unaided, also if members crash during their repairs. In a run without
 //! feature levels, one voter keeps the old binary and is not damaged.
 
-use super::clients;
+use super::admin::{self, Change};
 use super::history::Request;
 use super::machine::Machine;
 use super::upgrades::Binary;
 use super::world::{World, sleep_ms};
+use super::{clients, plain_calls};
 use crate::violation::{Violation, ensure};
 use bytes::Bytes;
 use quorate_base::env::sim::Tape;
@@ -42,7 +43,13 @@ pub fn drill(world: &World) -> Result<(), Violation> {
     }
     let padding = tape.between(100, 8000);
     let values = (0..tape.between(4, 30)).map(|_| write(world, &voters[0], padding));
-    let values = values.collect::<Result<Vec<_>, _>>()?;
+    let mut values = values.collect::<Result<Vec<_>, _>>()?;
+    for number in 0..world.options.rot_replacements as usize {
+        mark!("rot: a voter is replaced between the writes");
+        replace(world, &voters[number])?;
+        voters = Vec::from_iter(world.voters().into_iter().map(|(_, machine)| machine));
+        values.push(write(world, &voters[0], padding)?);
+    }
     world.run_for(SETTLE_MS)?;
     is_intact(world)?;
     for machine in &voters {
@@ -58,6 +65,23 @@ pub fn drill(world: &World) -> Result<(), Violation> {
     mark!("rot: every voter is damaged");
     interfere(&voters, tape);
     is_intact(world)
+}
+
+/// Removes a voter, and waits until the administrator has added a new one.
+fn replace(world: &World, machine: &Machine) -> Result<(), Violation> {
+    let old = machine.status().map(|status| status.member_id);
+
+    world.eventually(RETRIES_MS_MAX, || {
+        let members = world.members();
+        let remains = members.iter().find(|(member, _)| Some(member.id) == old);
+        if let Some((member, _)) = remains {
+            plain_calls::send(machine, Change::Remove(member.id));
+        }
+        ensure(remains.is_none(), "removal-succeeds", || {
+            format!("{} is still a member", machine.name)
+        })?;
+        admin::has_settled(world)
+    })
 }
 
 /// Writes a new value through a member, and returns it once it is acknowledged.
@@ -118,7 +142,7 @@ fn interfere(voters: &[Arc<Machine>], tape: &mut Tape) {
 }
 
 /// Sends a write that changes nothing, but that every member must read all values for.
-fn compare_values(machine: &Machine) {
+pub fn compare_values(machine: &Machine) {
     let txn = Txn {
         compare: vec![Compare {
             interval: Interval::From(Bytes::from_static(b"k")),

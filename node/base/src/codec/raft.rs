@@ -51,6 +51,7 @@ codec! {
         15 = Fetch { first, last },
         16 = Fetched { last, remnants },
         17 = Offer { prev, entries, end },
+        18 = Counted { last },
     }
 
     enum AppendOutcome {

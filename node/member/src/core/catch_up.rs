@@ -64,7 +64,8 @@ fn changes_access(entry: &Entry) -> bool {
 impl Core {
     pub(super) fn catch_up(&self) -> CatchUp {
         // Until a restored state has raised its revision, clients may have seen higher ones.
-        let is_usable = !self.is_repairing() && self.store.pending_leap().is_none();
+        let is_trusted = !self.is_repairing() && !self.is_disputed();
+        let is_usable = is_trusted && self.store.pending_leap().is_none();
         if is_usable && self.reads.has_passed_barrier() {
             return CatchUp::Complete;
         }

@@ -1,14 +1,14 @@
-//! Compares state between members. A member that disagrees with the majority raises `CORRUPT`.
+//! Compares this member's state with that of its peers, to find those with another history.
 //!
 //! Checksums detect damage on disk. This check detects members whose files are intact but whose
-//! states differ, because faulty memory or a bug made one of them apply an entry differently.
-//! Members compare the state's rolling digest, so the check reads nothing from disk.
+//! states differ, because disks have gone back in time, or because faulty memory or a bug made one
+//! of them apply an entry differently. Members compare the state's rolling digest, so the check
+//! reads nothing from disk. `dispute.rs` decides what follows from a difference.
 
 use crate::core::Core;
 use crate::peer::PeerMessage;
-use quorate_kv::{Alarm, AlarmKind, Caller, Op};
-use quorate_raft::{LogIndex, MemberId, mark};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use quorate_raft::{LogIndex, mark};
+use std::collections::{BTreeMap, VecDeque};
 
 /// How many recent entries keep their state digest, for comparison with peers that lag.
 const RECENT_MAX: usize = 4096;
@@ -18,21 +18,11 @@ pub struct Comparison {
     recent: VecDeque<(LogIndex, u64)>,
     /// Each peer's comparison request, held until this member has applied up to its index.
     asked: BTreeMap<u64, (LogIndex, u64)>,
-    differing: BTreeSet<u64>,
-    /// The peers that have not responded to the last comparison request.
-    awaited: BTreeSet<u64>,
     /// When the next comparison starts, in ms.
-    due_ms: Option<u64>,
+    due_ms: u64,
 }
 
 impl Comparison {
-    pub fn new(is_due: bool) -> Self {
-        Self {
-            due_ms: is_due.then_some(0),
-            ..Self::default()
-        }
-    }
-
     pub fn note(&mut self, index: LogIndex, digest: u64) {
         if self.recent.back().is_none_or(|(last, _)| *last < index) {
             if self.recent.len() == RECENT_MAX {
@@ -42,14 +32,19 @@ impl Comparison {
         }
     }
 
+    /// Keeps the earliest request of a peer, so that a member that lags reaches it.
     pub fn ask(&mut self, by: u64, index: LogIndex, digest: u64) {
         self.asked.entry(by).or_insert((index, digest));
     }
 
-    /// Discards the digests and results after this member's state has been replaced.
+    /// Drops a peer's request, because the peer may have restarted with other data.
+    pub fn forget(&mut self, peer: u64) {
+        self.asked.remove(&peer);
+    }
+
+    /// Discards the digests after this member's state has been replaced.
     pub fn reset(&mut self) {
         self.recent.clear();
-        self.differing.clear();
     }
 }
 
@@ -58,27 +53,23 @@ impl Core {
         if self.exchanging || self.is_repairing() {
             return;
         }
+
         let applied = self.applied();
         let digest = self.store.digest();
         self.comparison.note(applied.index, digest);
-        let asked = self
-            .comparison
-            .asked
-            .extract_if(.., |_, (index, _)| *index <= applied.index);
-        for (by, (index, theirs)) in Vec::from_iter(asked) {
+
+        let asked = &mut self.comparison.asked;
+        let reached = asked.extract_if(.., |_, (index, _)| *index <= applied.index);
+        for (by, (index, theirs)) in Vec::from_iter(reached) {
             self.answer_comparison(by, index, theirs);
         }
-        let is_due = self
-            .comparison
-            .due_ms
-            .is_some_and(|ms| ms <= self.time.ms());
-        if is_due && applied.term == self.raft.term() {
-            // Compare again after an election timeout, unless enough peers respond before then.
-            self.comparison.due_ms = Some(self.time.ms() + self.config.election_ms);
+
+        if self.comparison.due_ms <= self.time.ms() && applied.term == self.raft.term() {
+            let usual_ms = self.config.election_ms / 2;
+            let wanted_ms = self.config.comparison.every_ms.unwrap_or(usual_ms);
+            self.comparison.due_ms = self.time.ms() + wanted_ms.min(usual_ms);
+
             let index = applied.index;
-            let awaited = &mut self.comparison.awaited;
-            let others = self.members.iter().map(|member| member.id);
-            *awaited = others.filter(|id| *id != self.raft.id().0).collect();
             let peers = self.connected.keys();
             let questions = peers.map(|peer| (*peer, PeerMessage::Compare { index, digest }));
             self.effects.send.extend(questions);
@@ -94,57 +85,16 @@ impl Core {
             let digest = self.store.digest();
             return self.send(by, PeerMessage::Compare { index, digest });
         };
+
         let is_equal = recent[at].1 == theirs;
         self.send(by, PeerMessage::Compared { is_equal });
-        if !is_equal || self.comparison.awaited.contains(&by) {
-            self.compared(by, is_equal);
-        }
+        self.compared(by, is_equal);
     }
 
     pub(super) fn compared(&mut self, with: u64, is_equal: bool) {
-        self.comparison.awaited.remove(&with);
-        // A member that agrees with a majority does not need the remaining responses.
-        if self.comparison.awaited.is_empty() || is_equal && self.agrees_with_most() {
-            let next_ms = self.config.comparison.every_ms;
-            self.comparison.due_ms = next_ms.map(|ms| self.time.ms().saturating_add(ms));
+        mark!("comparison: two members agree", is_equal);
+        if !is_equal {
+            self.dispute(with, "the two members' states differ after the same entry");
         }
-        if is_equal {
-            mark!("comparison: two members agree");
-            self.comparison.differing.remove(&with);
-            return;
-        }
-        if self.comparison.differing.insert(with) {
-            tracing::error!(
-                peer = %MemberId(with),
-                "this member's state differs from a peer's. Run `quorate alarm list` to see which \
-                 member disagrees with the majority, and replace that member to clear the alarm"
-            );
-        }
-        let voters = &self.raft.membership().voters;
-        let differing = &self.comparison.differing;
-        let others = voters.iter().filter(|it| !differing.contains(&it.0));
-        if 2 * others.count() <= voters.len() {
-            self.raise_corrupt();
-        }
-    }
-
-    fn agrees_with_most(&self) -> bool {
-        let voters = &self.raft.membership().voters;
-        let comparison = &self.comparison;
-        let is_open = |id| comparison.awaited.contains(id) || comparison.differing.contains(id);
-        2 * voters.iter().filter(|it| !is_open(&it.0)).count() > voters.len()
-    }
-
-    fn raise_corrupt(&mut self) {
-        let kind = AlarmKind::Corrupt;
-        let member = self.id();
-        let raised = true;
-        let alarm = Alarm { kind, member };
-        if self.store.reader().alarms().contains(&alarm) {
-            return;
-        }
-        // If the alarm proposal is lost, the next comparison proposes it again.
-        self.comparison.due_ms = Some(self.time.ms() + self.config.election_ms);
-        self.propose_unawaited(&Caller::NODE, Op::Alarm { alarm, raised });
     }
 }

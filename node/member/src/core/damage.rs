@@ -5,6 +5,7 @@
 use crate::core::{Core, RepairProgress};
 use crate::types::Damage;
 use quorate_raft::MemberId;
+use std::collections::BTreeSet;
 
 impl Core {
     /// Returns the report, given the damage that the scrubber has found in the WAL.
@@ -14,12 +15,19 @@ impl Core {
             .as_ref()
             .map(|healing| self.describe_history(&healing.damage, &healing.progress));
         let in_wal = in_wal.map(|damage| format!("{damage}. The member is replacing that file"));
-        let parts = [self.describe_repair(), in_history, in_wal];
+        let parts = [
+            self.describe_dispute(),
+            self.describe_repair(),
+            in_history,
+            in_wal,
+        ];
         let report = Vec::from_iter(parts.into_iter().flatten()).join(". Also, ");
+        let is_out = self.is_repairing() || self.is_disputed();
         (!report.is_empty()).then(|| Damage {
             report,
             // Sending clients away is useless if every other voter is damaged too.
-            fails_probes: self.is_repairing() || self.is_healing() && !self.are_all_damaged(),
+            fails_probes: is_out || self.is_healing() && !self.are_all_damaged(),
+            is_diverged: self.is_disputed(),
         })
     }
 
@@ -49,8 +57,9 @@ impl Core {
                 format!("{what}. Start all members. If no leader is elected then, restore a backup")
             }
             None => format!(
-                "{what}. Start all members. If no leader is elected then, restore a backup or a \
-                 member's data directory with `quorate snapshot restore`"
+                "{what}. Start all members. If no leader is elected then, recover the cluster from \
+                 an intact member, or restore a backup or a member's data directory with `quorate \
+                 snapshot restore`"
             ),
         })
     }
@@ -88,12 +97,12 @@ impl Core {
     }
 
     fn answers(&self, lacks: impl Fn(u64) -> bool) -> String {
-        let peers = self
-            .raft
-            .membership()
-            .members()
-            .filter(|id| id.0 != self.id());
-        let answers = Vec::from_iter(peers.map(|id| match lacks(id.0) {
+        // The damage may hide the entries that added the connected peers.
+        let mut peers = BTreeSet::from_iter(self.connected.keys().copied().map(MemberId));
+        peers.extend(self.raft.membership().members());
+        peers.remove(&self.raft.id());
+
+        let answers = Vec::from_iter(peers.into_iter().map(|id| match lacks(id.0) {
             true => format!("member {id} has no intact copy"),
             false => format!("member {id} has not responded"),
         }));

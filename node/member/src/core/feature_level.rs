@@ -27,6 +27,8 @@ pub struct FeatureLevels {
     current: FeatureLevel,
     /// The capabilities of this member, and of each peer on its latest connection.
     members: Arc<BTreeMap<u64, Capabilities>>,
+    /// The protocol of each connected peer, which a damaged log may not list as a member.
+    protocols: BTreeMap<u64, u32>,
     candidate: Option<Candidate>,
     /// This process has created the cluster and has seen no older version, so there is nothing to
     /// roll back to.
@@ -43,6 +45,7 @@ impl FeatureLevels {
         Self {
             current,
             members: Arc::default(),
+            protocols: BTreeMap::new(),
             candidate: None,
             is_new_cluster,
             is_requested: false,
@@ -76,9 +79,13 @@ impl FeatureLevels {
 impl Core {
     /// Records the capabilities of the connected peers.
     pub fn set_capabilities(&mut self, connected: impl Iterator<Item = (u64, Capabilities)>) {
+        let connected = Vec::from_iter(connected);
+        let protocols = connected.iter().map(|(id, theirs)| (*id, theirs.protocol));
+        self.levels.protocols = protocols.collect();
+
         let ours = &self.config.capabilities;
         let mut known = BTreeMap::clone(&self.levels.members);
-        known.extend(connected.chain([(self.id(), ours.clone())]));
+        known.extend(connected.into_iter().chain([(self.id(), ours.clone())]));
         known.retain(|id, _| *id == self.id() || self.member_ids().any(|it| it == *id));
         self.levels.is_new_cluster &= known.values().all(|it| it.max_level >= ours.max_level);
         if known != *self.levels.members {
@@ -100,10 +107,8 @@ impl Core {
 
     /// Returns whether a peer is connected with this protocol or a later one.
     pub(super) fn speaks(&self, peer: u64, protocol: u32) -> bool {
-        self.connected.contains_key(&peer)
-            && self
-                .capabilities(peer)
-                .is_some_and(|it| it.protocol >= protocol)
+        let theirs = self.levels.protocols.get(&peer);
+        self.connected.contains_key(&peer) && theirs.is_some_and(|theirs| *theirs >= protocol)
     }
 
     pub(super) fn versions(&self) -> Versions {

@@ -13,7 +13,7 @@
 use crate::core::Core;
 use crate::peer::PeerMessage;
 use crate::types::CanStop;
-use quorate_kv::AlarmKind;
+use quorate_kv::{Alarm, AlarmKind};
 use quorate_raft::{EntryId, LogIndex, MemberId, SnapshotWanted, mark};
 use std::collections::BTreeSet;
 
@@ -127,12 +127,11 @@ impl Core {
             && self.intact_voters().all(awaits_ours)
     }
 
-    /// Returns whether a `CORRUPT` alarm names a peer, whose values may then be wrong.
+    /// Returns whether a peer's values may be wrong. Earlier versions raise `CORRUPT` in that case.
     pub(super) fn has_diverged(&self, peer: u64) -> bool {
         let alarms = self.store().reader().alarms();
-        alarms
-            .iter()
-            .any(|alarm| alarm.kind == AlarmKind::Corrupt && alarm.member == peer)
+        let names_peer = |alarm: &Alarm| alarm.kind == AlarmKind::Corrupt && alarm.member == peer;
+        self.differs_from(peer) || alarms.iter().any(names_peer)
     }
 
     /// Returns the peers that can be asked for values.

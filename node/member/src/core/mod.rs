@@ -25,6 +25,7 @@ mod changes;
 mod comparison;
 mod damage;
 mod disk_health;
+mod dispute;
 mod duties;
 pub mod effects;
 mod failover;
@@ -63,6 +64,7 @@ use crate::core::backlog::Backlog;
 use crate::core::batching::Batching;
 use crate::core::calls::Calls;
 use crate::core::comparison::Comparison;
+use crate::core::dispute::Dispute;
 use crate::core::duties::OwnProposals;
 use crate::core::effects::{Counts, Effects};
 pub use crate::core::failover::ElectionCause;
@@ -186,6 +188,7 @@ pub struct Core {
     filter: MessageFilter,
     refusals: Refusals,
     comparison: Comparison,
+    dispute: Dispute,
     levels: FeatureLevels,
     resources: resources::ResourceWatch,
 
@@ -201,6 +204,8 @@ pub struct Core {
     /// Whether a planned stop has begun. Requests are accepted until `stopping` is set too.
     leaving: bool,
     stopping: bool,
+    /// Whether a leader has proved a loss, which the driver has not recorded yet.
+    has_proof_of_loss: bool,
     /// Set while this member fetches data that it has lost.
     repair: Option<Repairing>,
     /// Set while the revision log is known to be damaged.
@@ -244,7 +249,8 @@ impl Core {
             election_cause: ElectionCause::Request,
             filter: MessageFilter::default(),
             refusals: Refusals::new(),
-            comparison: Comparison::new(config.comparison.is_on()),
+            comparison: Comparison::default(),
+            dispute: Dispute::default(),
             levels: FeatureLevels::new(config.recorded_level, config.is_new_cluster),
             resources: resources::ResourceWatch::default(),
             progress: catch_up::Progress::new(&raft),
@@ -254,6 +260,7 @@ impl Core {
             was_voter: false,
             leaving: false,
             stopping: false,
+            has_proof_of_loss: false,
             repair: raft.is_repairing().then(Repairing::default),
             healing: None,
             config,
@@ -391,6 +398,8 @@ impl Core {
             Err(RequestError::Repairing)
         } else if self.is_cut_off() {
             Err(RequestError::Doubted)
+        } else if self.is_disputed() {
+            Err(RequestError::Diverged)
         } else if is_full {
             Err(RequestError::TooManyRequests)
         } else {
@@ -472,6 +481,7 @@ impl Core {
         self.correct_time();
         self.tick_leases();
         self.tick_comparison();
+        self.tick_dispute();
         self.maybe_release();
         self.note_commit();
     }

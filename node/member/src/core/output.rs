@@ -7,7 +7,7 @@
 use crate::core::Core;
 use crate::core::effects::Effects;
 use crate::peer::PeerMessage;
-use quorate_raft::{Notice, Output, ReadFloor, ReadOutcome, RoleKind};
+use quorate_raft::{Message, Notice, Output, ReadFloor, ReadOutcome, RoleKind};
 
 /// A ReadIndex round that takes longer than this is counted as slow, as in etcd.
 const SLOW_READ_MS: u64 = 500;
@@ -37,7 +37,11 @@ impl Core {
         self.effects.persist.extend(persist);
         self.counts.sent += messages.len() as u64;
         for envelope in messages {
-            if envelope.message.is_leaderless() && !self.speaks(envelope.to.0, 7) {
+            let protocol = match &envelope.message {
+                Message::Counted { .. } => Some(8),
+                other => other.is_leaderless().then_some(7),
+            };
+            if protocol.is_some_and(|needed| !self.speaks(envelope.to.0, needed)) {
                 continue;
             }
             self.effects
@@ -76,6 +80,7 @@ impl Core {
             match outcome {
                 ReadOutcome::Floor(floor) => {
                     self.counts.slow_reads += u64::from(age_ms >= Some(SLOW_READ_MS));
+                    self.dispute.settle();
                     self.reads.confirm(read, floor, applied, self.time.ms());
                 }
                 ReadOutcome::Dropped => {

@@ -2,25 +2,14 @@
 
 use crate::core::Core;
 use crate::peer::PeerMessage;
-use quorate_raft::{MemberId, Message};
+use quorate_raft::{Envelope, MemberId, Message};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl Core {
     pub(super) fn peer_message(&mut self, from: u64, message: PeerMessage) {
         match message {
-            PeerMessage::Raft(envelope) => {
-                let is_heard = !self.exchanging || self.is_of_leader(&envelope);
-                if is_heard
-                    && self.filter.accepts(&self.raft, &envelope)
-                    && self.has_room_for(&envelope.message)
-                {
-                    self.observe_rival(&envelope);
-                    self.raft.step(envelope, &mut self.out);
-                } else {
-                    self.counts.dropped += 1;
-                }
-            }
+            PeerMessage::Raft(envelope) => self.raft_message(envelope),
             PeerMessage::Forward { term, commands } => self.take_forward(from, term, commands),
             PeerMessage::ForwardRefused {
                 term,
@@ -63,6 +52,25 @@ impl Core {
         }
     }
 
+    fn raft_message(&mut self, envelope: Envelope) {
+        let is_valid = self.filter.accepts(&self.raft, &envelope);
+        if is_valid {
+            self.check_leaders_log(&envelope);
+        }
+
+        let is_trusted = is_valid && !self.differs_from(envelope.from.0);
+        self.has_proof_of_loss |= is_trusted && self.raft.proves_loss(&envelope);
+
+        let is_heard = !self.exchanging || self.is_of_leader(&envelope);
+        let has_room = self.has_room_for(&envelope.message);
+        if is_trusted && is_heard && has_room && !self.has_proof_of_loss {
+            self.observe_rival(&envelope);
+            self.raft.step(envelope, &mut self.out);
+        } else {
+            self.counts.dropped += 1;
+        }
+    }
+
     /// Returns false for new entries while the apply backlog is full. Raft resends them, and
     /// heartbeats continue.
     fn has_room_for(&self, message: &Message) -> bool {
@@ -80,6 +88,7 @@ impl Core {
         let pings = self.connected.keys();
         let pings = pings.map(|peer| (*peer, PeerMessage::Ping { sent_ns }));
         self.effects.send.extend(pings);
+        self.raft.announce_counts(&mut self.out);
         self.share_resources();
         self.share_serving();
         self.probe();
@@ -129,6 +138,8 @@ impl Core {
                 self.raft.connection_lost(MemberId(member.id));
             }
         }
+        self.raft
+            .set_connected(connected.keys().copied().map(MemberId));
         self.connected = connected;
         self.end_futile_drain();
     }

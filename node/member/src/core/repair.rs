@@ -10,6 +10,7 @@
 //! [`Repair`]: quorate_raft::Repair
 
 use crate::core::Core;
+use crate::types::RequestError;
 use quorate_raft::{LogIndex, mark};
 
 #[derive(Debug, Default)]
@@ -22,6 +23,21 @@ pub struct Repairing {
 impl Core {
     pub fn is_repairing(&self) -> bool {
         self.repair.is_some()
+    }
+
+    /// Returns whether the driver must record a loss, and then call [`Core::loss_recorded`]. Until
+    /// then, Raft gets no message, so the member neither votes nor makes the leader forget its
+    /// proof.
+    pub const fn must_record_loss(&self) -> bool {
+        self.has_proof_of_loss && !self.exchanging
+    }
+
+    /// Begins the repair of a log whose end is lost.
+    pub fn loss_recorded(&mut self) {
+        self.has_proof_of_loss = false;
+        self.repair = Some(Repairing::default());
+        self.raft.lose_end(&mut self.out);
+        self.reads.fail_all(&RequestError::Repairing);
     }
 
     /// Returns whether the repair still needs an entry proposed by this member.

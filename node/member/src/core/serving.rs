@@ -219,7 +219,7 @@ impl Core {
         // Requests can arrive until the clients have learned that they must leave.
         let have_left = since_ms.is_some_and(|ms| now_ms >= ms + election_ms / 4);
         let report = ServingReport {
-            has_quorum: self.reads.has_been_confirmed() && facts.unconfirmed_ms < election_ms,
+            has_quorum: self.has_quorum(),
             is_lagging: facts.lag_ms.is_some_and(|ms| ms >= election_ms),
             is_leaving: facts.is_leaving,
             is_drained: have_left && self.proposals.len() == 0 && self.reads.len() == 0,
@@ -229,6 +229,15 @@ impl Core {
         if std::mem::replace(&mut self.serving.own_report, report) != report {
             self.share_serving();
         }
+    }
+
+    /// Returns whether a quorum confirms this member's reads. One that takes no requests sends
+    /// none.
+    pub(super) fn has_quorum(&self) -> bool {
+        let unconfirmed_ms = self.reads.unconfirmed_ms(self.time.ms()).unwrap_or(0);
+        let is_confirmed =
+            self.reads.has_been_confirmed() && unconfirmed_ms < self.config.election_ms;
+        is_confirmed && !matches!(self.phase(), Phase::Repairing | Phase::Doubted)
     }
 
     fn facts(&self, quickest_ms: Option<u64>) -> Facts {
@@ -278,7 +287,7 @@ impl Core {
 }
 
 /// Tracks since when a condition has held.
-fn hold(since_ms: &mut Option<u64>, holds: bool, now_ms: u64) {
+pub(super) fn hold(since_ms: &mut Option<u64>, holds: bool, now_ms: u64) {
     *since_ms = holds.then(|| since_ms.unwrap_or(now_ms));
 }
 

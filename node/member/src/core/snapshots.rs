@@ -34,6 +34,9 @@ impl Core {
         if self.exchanging {
             return Err("the state is being rebuilt");
         }
+        if self.differs_from(from) {
+            return Err("the sender has another history");
+        }
         // A snapshot may replace a damaged state even if it contains no new entries.
         if term == self.raft.term() && self.can_replace_history(meta.last) {
             return Ok(());

@@ -7,7 +7,7 @@
 use crate::core::Core;
 use crate::types::{MemberStatus, MembershipView, PeerView, Phase, Role};
 use quorate_kv::Member;
-use quorate_raft::{RoleKind, Status};
+use quorate_raft::{MemberId, RoleKind, Status};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,6 +56,11 @@ impl Core {
             .collect()
     }
 
+    /// Returns whether the latest membership in the log has this member, even if it is not applied.
+    pub fn is_in_log(&self, id: u64) -> bool {
+        self.raft.membership().contains(MemberId(id))
+    }
+
     pub(super) fn votes(&self) -> bool {
         let membership = self.raft.membership();
         let us = self.raft.id();
@@ -78,7 +83,7 @@ impl Core {
             Phase::Stopping
         } else if self.repair.is_some() {
             Phase::Repairing
-        } else if self.is_cut_off() {
+        } else if self.is_cut_off() || self.is_disputed() {
             Phase::Doubted
         } else {
             Phase::Joined

@@ -2,6 +2,7 @@
 
 use crate::driver::disk::DiskJob;
 use crate::driver::rebuild::BOTH_LOGS_DAMAGED;
+use crate::driver::turns::Runner;
 use crate::driver::{Driver, Ended};
 use quorate_raft::mark;
 use std::sync::Arc;
@@ -41,6 +42,44 @@ impl Driver {
             self.shared.damage.store(damage.map(Arc::new));
         }
         self.check_history()
+    }
+
+    /// Returns whether a repair must begin or end, on which only the member's own thread may block.
+    pub(super) const fn waits_for_owner(&self) -> bool {
+        self.repair_ends || self.core.must_record_loss()
+    }
+
+    /// Begins a repair if a leader has proved a loss. The loss is recorded on disk first.
+    pub(super) fn maybe_record_loss(&mut self) -> Result<(), Ended> {
+        if self.runner != Runner::Owner || !self.core.must_record_loss() {
+            return Ok(());
+        }
+
+        tracing::error!(
+            "this member lacks entries that it has acknowledged, so its disk has gone back in time. \
+             It does not vote or serve until the leader has repaired it"
+        );
+        self.shared.reader.store(None);
+        self.on_disk(DiskJob::LoseEnd)?;
+        self.core.loss_recorded();
+        self.core.update_serving();
+        Ok(())
+    }
+
+    /// Ends a repair. The end is recorded on disk before the member acknowledges or serves again.
+    pub(super) fn end_repair(&mut self) -> Result<(), Ended> {
+        self.on_disk(DiskJob::Repaired)?;
+        self.core.repair_ended();
+        self.core.collect();
+        let reader = self.core.store().reader();
+        self.shared.reader.store(Some(Arc::new(reader)));
+        let last = quorate_raft::LogIndex(self.core.status().last);
+        self.history.cleanup_at = self.history.cleanup_at.and(Some(last));
+        tracing::info!(
+            applied = %self.core.applied(),
+            "repaired: this member acknowledges writes again"
+        );
+        Ok(())
     }
 
     pub(super) fn wake_repairer(&self) {

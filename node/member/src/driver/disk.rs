@@ -44,6 +44,8 @@ pub enum DiskJob {
     Persist(Vec<Persist>),
     /// Make the log start after an installed snapshot.
     SaveBase(Box<SnapshotMeta>, Reply<()>),
+    /// Record that the log has lost its end ([`Wal::lose_end`]).
+    LoseEnd(Reply<()>),
     /// Record that the log is complete again ([`Wal::repaired`]).
     Repaired(Reply<()>),
     /// Reply when all earlier jobs are durable.
@@ -278,6 +280,11 @@ impl Owner {
                     self.with_room(|wal| wal.save_base(&meta))?;
                     let took_s = self.clock.seconds_since(began_ns);
                     self.metrics.storage.snapshot_base_seconds.observe(took_s);
+                    done.send(());
+                }
+                DiskJob::LoseEnd(done) => {
+                    self.flush(&mut batch)?;
+                    self.with_room(Wal::lose_end)?;
                     done.send(());
                 }
                 DiskJob::Repaired(done) => {

@@ -10,6 +10,8 @@ pub enum Ended {
     Removed,
     /// Peers know a later incarnation or another directory of this member. It must not participate.
     Stale,
+    /// A quorum has another history than this member. It must not participate.
+    Diverged,
     /// The data directory turns out to be another member's.
     Swapped(SwappedDirectory),
     /// The process must stop; the text says why and what to do.

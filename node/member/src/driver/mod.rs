@@ -263,6 +263,7 @@ impl Driver {
         self.core.maybe_end_repair();
         self.core.update_serving();
         self.carry_out()?;
+        self.maybe_record_loss()?;
         self.maybe_rebuild()?;
         self.delete_old_history();
         self.count(clock_ns);
@@ -280,6 +281,7 @@ impl Driver {
                 held: _held,
             } => self.core.input(Input::Messages { from, messages }),
             Event::PeerConnected { peer, peer_urls } => {
+                self.core.peer_connected(peer);
                 if self.hints.get(&peer) != Some(&peer_urls) {
                     self.hints.insert(peer, peer_urls);
                     self.peers_changed = true;
@@ -405,22 +407,6 @@ impl Driver {
         Ok(())
     }
 
-    /// Ends a repair. The end is recorded on disk before the member acknowledges or serves again.
-    fn end_repair(&mut self) -> Result<(), Ended> {
-        self.on_disk(DiskJob::Repaired)?;
-        self.core.repair_ended();
-        self.core.collect();
-        let reader = self.core.store().reader();
-        self.shared.reader.store(Some(Arc::new(reader)));
-        let last = quorate_raft::LogIndex(self.core.status().last);
-        self.history.cleanup_at = self.history.cleanup_at.and(Some(last));
-        tracing::info!(
-            applied = %self.core.applied(),
-            "repaired: this member acknowledges writes again"
-        );
-        Ok(())
-    }
-
     fn publish(&mut self) {
         let status = self.core.status();
         if (self.published.as_ref()).is_some_and(|before| before.leader != status.leader) {
@@ -456,6 +442,9 @@ impl Driver {
         let now_ms = self.core.now_ms();
         if self.core.is_stale() {
             return Err(Ended::Stale);
+        }
+        if self.core.is_outvoted() {
+            return Err(Ended::Diverged);
         }
         if self.core.is_removed() {
             let since = *self.removed_since_ms.get_or_insert(now_ms);
@@ -501,7 +490,7 @@ fn log_catch_up(status: &MemberStatus) {
 impl Turning for Driver {
     fn run_turn(&mut self, runner: Runner) -> Result<Duration, Ended> {
         self.runner = runner;
-        let was_left = self.repair_ends || !self.batch.is_empty();
+        let was_left = self.waits_for_owner() || !self.batch.is_empty();
         if runner == Runner::Inline && was_left {
             return Ok(Duration::ZERO);
         }
@@ -517,7 +506,7 @@ impl Turning for Driver {
         let more = self.turn(&mut batch)?;
         self.batch = batch;
         self.shared.turns.inbox.wake_on(self.wake_on());
-        if more || self.repair_ends {
+        if more || self.waits_for_owner() {
             return Ok(Duration::ZERO);
         }
         Ok(self.rest())
@@ -527,9 +516,11 @@ impl Turning for Driver {
         let error = match ended {
             Ended::Removed => RequestError::Removed,
             // Accepted requests have an unknown outcome, even if this member turns out to be stale.
-            Ended::Stopped | Ended::Stale | Ended::Swapped(_) | Ended::Failed(_) => {
-                RequestError::Stopped
-            }
+            Ended::Stopped
+            | Ended::Stale
+            | Ended::Diverged
+            | Ended::Swapped(_)
+            | Ended::Failed(_) => RequestError::Stopped,
         };
         // The rest of the shutdown can block on a hung disk.
         self.shared.publish(MemberStatus {

@@ -19,7 +19,8 @@ impl Driver {
     pub(super) fn refresh_connected(&mut self) {
         let ids = self.core.members().iter().map(|member| member.id);
         let hinted = self.hints.keys().copied();
-        let ids: BTreeSet<u64> = ids.chain(hinted).collect();
+        let recorded = self.history.local.addresses.by_member.keys().copied();
+        let ids: BTreeSet<u64> = ids.chain(hinted).chain(recorded).collect();
         let clock_ms = self.shared.clock.monotonic_ns() / 1_000_000;
         let mut connected = BTreeMap::new();
         let mut capabilities = Vec::new();
@@ -142,6 +143,15 @@ impl Driver {
             .values()
             .filter(|member| !member.peer_urls.is_empty());
         peers.extend(known.map(|member| (member.id, member.peer_urls.clone())));
+        // Damage can roll the state back to before a peer was added, or before it has moved.
+        for (id, address) in &self.history.local.addresses.by_member {
+            if self.core.is_repairing() || !peers.contains_key(id) && self.core.is_in_log(*id) {
+                let urls = peers.entry(*id).or_default();
+                if !urls.contains(&address.url) {
+                    urls.push(address.url.clone());
+                }
+            }
+        }
         peers.retain(|id, _| *id != self.core.id() && !members.removed.contains(id));
         let gone: Vec<u64> = members.removed.difference(&self.gone).copied().collect();
         for id in gone {

@@ -81,7 +81,7 @@ fn convert_member(
     let directory = Directory {
         disk: Arc::clone(disk),
         identity,
-        peers_seen: false,
+        peers: quorate_storage::KnownPeers::default(),
     };
     let options = Options {
         background: false,

@@ -1,8 +1,8 @@
-//! Opens a member's data directory at startup, and either repairs or rejects damaged data.
+//! Opens a member's data directory at startup, by executing its [`Plan`].
 //!
-//! This module decides whether lost data can be recovered. If there are other voters, the member is
-//! repaired from them. A sole voter that would need them exits without changing anything. This
-//! module does not know which bytes are damaged or how entries are transferred.
+//! Data of which the directory has no copy is fetched from the other voters later. A sole voter
+//! that would need them exits without changing anything. This module does not know which bytes are
+//! damaged or how entries are transferred.
 
 use crate::driver::history::{
     DISCARDED_PREFIX, HISTORY_DIR, REPLACEMENT_DIR, keep_as_damaged, replace_history,
@@ -11,25 +11,45 @@ use crate::driver::receiving::decode_meta;
 use crate::lifecycle::epoch;
 use crate::lifecycle::error::LifecycleError;
 use crate::lifecycle::genesis::WAL_DIR;
-use crate::lifecycle::history::{Candidates, Found, LogStart};
-use quorate_base::env::Disk;
+use crate::lifecycle::plan::{Evidence, Missing, Plan, Source};
+use crate::lifecycle::roster::membership_of;
+use quorate_base::env::{Disk, OpenMode};
 use quorate_kv as kv;
 use quorate_raft::{
-    Entry, EntryId, LogIndex, MemberId, Membership, Payload, Repair, Restored, SnapshotMeta, mark,
+    Entry, EntryId, HardState, LogIndex, MemberId, Persist, PersistId, Repair, Restored,
+    SnapshotMeta, mark,
 };
 use quorate_storage::revision_log::{Installed, Opened, Options};
-use quorate_storage::{Examined, Identity, Recovered, Verdict, Wal, WalOptions};
-use std::collections::BTreeSet;
+use quorate_storage::{Examined, Identity, KnownPeers, Recovered, Verdict, Wal, WalOptions};
 use std::sync::Arc;
-
-/// The index of a membership entry, and its voters.
-type Voters = (LogIndex, BTreeSet<MemberId>);
 
 pub(crate) struct Directory {
     pub disk: Arc<dyn Disk>,
     pub identity: Identity,
-    /// Whether this directory has ever recorded a peer or a seed.
-    pub peers_seen: bool,
+    pub peers: KnownPeers,
+}
+
+/// The write-ahead log at a start.
+pub(crate) enum Log {
+    Examined(Box<Examined>),
+    /// This start has already opened it, to create or to recover the member.
+    Open(Box<(Wal, Recovered)>),
+}
+
+impl Log {
+    pub fn recovered(&self) -> &Recovered {
+        match self {
+            Self::Examined(examined) => examined.recovered(),
+            Self::Open(open) => &open.1,
+        }
+    }
+
+    pub fn open(self) -> Result<(Wal, Recovered), LifecycleError> {
+        match self {
+            Self::Examined(examined) => Ok(examined.recover()?),
+            Self::Open(open) => Ok(*open),
+        }
+    }
 }
 
 impl Directory {
@@ -59,128 +79,159 @@ impl Directory {
         }
     }
 
-    /// Opens the write-ahead log. Fails before changing anything if the log is damaged and no other
-    /// voter could repair it.
-    pub fn open_log(&self, options: WalOptions) -> Result<(Wal, Recovered), LifecycleError> {
+    /// Reads the write-ahead log without changing it.
+    pub fn examine_log(&self, options: WalOptions) -> Result<Log, LifecycleError> {
         let examined = Wal::examine(Arc::clone(&self.disk), WAL_DIR, options)?;
-        if examined.recovered().verdict == Verdict::Corrupt {
-            self.check_repairable(&examined)?;
-        }
-        Ok(examined.recover()?)
+        Ok(Log::Examined(Box::new(examined)))
     }
 
-    /// Opens the state machine through `disk`, and returns it with Raft's initial state. Also
-    /// completes an interrupted snapshot installation, and starts a new epoch if one was requested.
-    pub fn open_state(
+    /// Returns the plan for this directory, whose revision log is read through `disk`.
+    pub fn plan(
         &self,
         disk: &Arc<dyn Disk>,
         options: Options,
-        wal: &mut Wal,
-        mut recovered: Recovered,
-    ) -> Result<(kv::Store, Restored), LifecycleError> {
-        let (store, opened, state_is_lost) = self.open_history(disk, options, &recovered)?;
+        log: &Recovered,
+    ) -> Result<Plan, LifecycleError> {
+        let evidence = Evidence {
+            disk,
+            log,
+            cluster_uuid: Some(self.identity.cluster_uuid),
+            options,
+            mode: OpenMode::Existing,
+        };
+        evidence.plan()
+    }
+
+    /// Returns the error with which a start rejects the directory, because it lacks data and no
+    /// other voter exists (N6). A member that starts a new epoch has none, whatever its log says.
+    pub fn refusal(&self, plan: &Plan) -> Option<LifecycleError> {
+        let missing = plan.entries.as_ref().err()?;
+        let is_other = |id: MemberId| id != self.identity.member_id;
+        // The missing entries may have added or promoted a peer.
+        let may_vote = |id: &MemberId| !plan.roster.former.contains(id);
+        let has_others = match (&plan.roster.latest, missing) {
+            (None, _) => self.peers.knows_others(),
+            (Some(latest), Missing::State(_)) => latest.all_voters().any(is_other),
+            (Some(latest), Missing::Entries(_)) => {
+                latest.all_voters().any(is_other) || self.peers.seen.iter().any(may_vote)
+            }
+        };
+
+        (self.identity.recovering || !has_others).then(|| match missing.clone() {
+            Missing::Entries(damage) => LifecycleError::SingleVoterDamaged { damage },
+            Missing::State(damage) => LifecycleError::SingleVoterWithoutState { damage },
+        })
+    }
+
+    /// Opens both logs, and returns them with Raft's initial state. Also completes an interrupted
+    /// snapshot installation, and starts a new epoch if one was requested.
+    pub fn open(
+        &self,
+        log: Log,
+        disk: &Arc<dyn Disk>,
+        options: Options,
+    ) -> Result<(Wal, kv::Store, Restored), LifecycleError> {
+        let plan = self.plan(disk, options, log.recovered())?;
+        if let Some(refusal) = self.refusal(&plan) {
+            return Err(refusal);
+        }
+        log_repair(&plan, log.recovered());
+
+        let (mut wal, mut recovered) = log.open()?;
+        if plan.lost_end.is_some() {
+            mark!("repair: the state is ahead of the log");
+            wal.lose_end()?;
+            recovered.verdict = Verdict::Corrupt;
+            recovered.remains.end = None;
+        }
+
+        let state_is_lost = matches!(plan.source, Source::Leader);
+        let (store, opened) = self.open_state(plan.source, disk, options, &recovered)?;
         if let Some(installed) = &opened.installed {
-            follow_snapshot(wal, &mut recovered, installed)?;
+            follow_snapshot(&mut wal, &mut recovered, installed)?;
         }
         if recovered.verdict == Verdict::Corrupt {
-            skip_applied(wal, &mut recovered, &store)?;
+            skip_applied(&mut wal, &mut recovered, &store)?;
         }
+
         if self.identity.recovering {
-            epoch::begin_epoch(&self.identity, wal, &mut recovered)?;
+            restore_log(&mut wal, &mut recovered, plan.entries.unwrap_or_default())?;
+            epoch::begin_epoch(&self.identity, &mut wal, &mut recovered)?;
         }
         let restored = restored(recovered, store.applied(), state_is_lost);
-        Ok((store, restored))
+        Ok((wal, store, restored))
     }
 
-    /// Checks that other voters exist to repair a log whose synced part is damaged. A sole voter
-    /// exits before anything is changed (N6).
-    fn check_repairable(&self, examined: &Examined) -> Result<(), LifecycleError> {
-        let damage = examined.damage().join("; ");
-        if !self.has_other_voters(examined.recovered()) {
-            return Err(LifecycleError::SingleVoterDamaged { damage });
-        }
-        tracing::error!(
-            damage,
-            "this member's write-ahead log is damaged; it will not acknowledge writes until it \
-             has recovered the missing entries"
-        );
-        Ok(())
-    }
-
-    /// Returns whether other voters exist. A member that starts a new epoch has none, whatever its
-    /// log contains.
-    fn has_other_voters(&self, recovered: &Recovered) -> bool {
-        let others = || match newest_voters(&*self.disk, recovered) {
-            Some(voters) => voters.iter().any(|voter| *voter != self.identity.member_id),
-            None => self.peers_seen,
-        };
-        !self.identity.recovering && others()
-    }
-
-    /// Opens the state machine from a revision log that the write-ahead log continues. If there is
-    /// none, the state starts empty. It is then rebuilt from the write-ahead log if that has every
-    /// entry, and otherwise from the leader. Also returns whether the leader's snapshot is needed.
-    fn open_history(
+    /// Opens the state machine from `source`. A damaged revision log is kept.
+    fn open_state(
         &self,
+        source: Source,
         disk: &Arc<dyn Disk>,
         options: Options,
-        recovered: &Recovered,
-    ) -> Result<(kv::Store, Opened, bool), LifecycleError> {
-        let candidates = Candidates {
-            disk,
-            options,
-            cluster_uuid: self.identity.cluster_uuid,
-            start: LogStart::of(recovered),
-        };
-        match candidates.find()? {
-            Found::Current(store, opened) => return Ok((*store, opened, false)),
-            Found::Other(dir) => {
-                tracing::warn!(
-                    dir = disk.display(&dir),
-                    "found an intact revision log from an unfinished repair; using it"
-                );
+        log: &Recovered,
+    ) -> Result<(kv::Store, Opened), LifecycleError> {
+        match source {
+            Source::Log(dir, state) if dir == HISTORY_DIR => {
+                return Ok(kv::Store::recover(*state)?);
+            }
+            Source::Log(dir, state) => {
+                drop(state);
                 replace_history(&**disk, &dir)?;
             }
-            Found::Replayable(log, damage) => {
-                tracing::error!(
-                    damage,
-                    "the active segment of this member's revision log is damaged; rebuilding it \
-                     from the write-ahead log. The damaged file is kept until that is complete"
-                );
-                log.discard_active(&**disk, options.identity, Some(DISCARDED_PREFIX))?;
+            Source::Sealed(sealed) => {
+                sealed.discard_active(&**disk, options.identity, Some(DISCARDED_PREFIX))?;
                 // The sealed segments have not been checked against this member yet.
-                return match candidates.find()? {
-                    Found::Current(store, opened) => Ok((*store, opened, false)),
-                    _ => Err(LifecycleError::Failed(format!(
-                        "cannot rebuild the revision log ({damage}); restart the member to examine it again"
+                let plan = self.plan(disk, options, log)?;
+                return match (plan.source, plan.state_damage) {
+                    (Source::Log(_, state), None) => Ok(kv::Store::recover(*state)?),
+                    (_, damage) => Err(LifecycleError::Failed(format!(
+                        "cannot rebuild the revision log ({}); restart the member to examine it \
+                         again",
+                        damage.unwrap_or_default()
                     ))),
                 };
             }
-            Found::Damage(damage) if candidates.start == LogStart::First => {
+            Source::Empty => {
                 mark!("history: rebuilt from the log");
-                tracing::error!(
-                    damage,
-                    "this member's revision log is damaged; rebuilding it from the write-ahead \
-                     log. The damaged files are kept until that is complete"
-                );
                 keep_as_damaged(&**disk, HISTORY_DIR)?;
             }
-            Found::Damage(damage) if !self.has_other_voters(recovered) => {
-                return Err(LifecycleError::SingleVoterWithoutState { damage });
-            }
-            Found::Damage(damage) => {
-                tracing::error!(
-                    damage,
-                    "this member's revision log is damaged; rebuilding it from a snapshot. The \
-                     damaged files stay in place until the leader has sent one, and a restart \
-                     examines them again"
-                );
-                let (store, opened) = open_replacement(disk, options)?;
-                return Ok((store, opened, true));
-            }
+            Source::Leader => return open_replacement(disk, options),
         }
-        let (store, opened) = kv::Store::open(Arc::clone(disk), HISTORY_DIR, options)?;
-        Ok((store, opened, false))
+        Ok(kv::Store::open(Arc::clone(disk), HISTORY_DIR, options)?)
+    }
+}
+
+/// Describes how a start repairs a directory, or returns `None` if it needs no repair.
+pub fn describe_repair(plan: &Plan, log: &Recovered) -> Option<String> {
+    let state = plan.state_damage.as_ref().map(|_| match &plan.source {
+        Source::Log(dir, _) => format!("the member uses the intact revision log in {dir}"),
+        Source::Sealed(_) => {
+            "the member rebuilds the active segment from its write-ahead log".to_owned()
+        }
+        Source::Empty => "the member rebuilds its revision log from its write-ahead log".to_owned(),
+        Source::Leader => {
+            "the member replaces its revision log with a leader's snapshot".to_owned()
+        }
+    });
+    let is_damaged = log.verdict == Verdict::Corrupt || plan.lost_end.is_some();
+    let entries = is_damaged.then(|| match plan.entries {
+        Ok(_) => "the member restores its write-ahead log from its own files".to_owned(),
+        Err(_) => "the member fetches its lost entries from the other members".to_owned(),
+    });
+
+    let steps = Vec::from_iter(state.into_iter().chain(entries));
+    (!steps.is_empty()).then(|| steps.join(", and "))
+}
+
+fn log_repair(plan: &Plan, log: &Recovered) {
+    if let Some(repair) = describe_repair(plan, log) {
+        let damage = log.damaged_files.iter().chain(&plan.lost_end);
+        let damage = Vec::from_iter(damage.chain(&plan.state_damage).map(String::as_str));
+        tracing::error!(
+            damage = damage.join("; "),
+            repair,
+            "this member's data is damaged. The damaged files are kept until it is repaired"
+        );
     }
 }
 
@@ -199,42 +250,6 @@ fn open_replacement(
     }
     keep_as_damaged(&**disk, REPLACEMENT_DIR)?;
     Ok(open()?)
-}
-
-/// Returns the voters of the latest membership in either log. The revision log is ahead after an
-/// interrupted snapshot installation.
-pub fn newest_voters(disk: &dyn Disk, recovered: &Recovered) -> Option<BTreeSet<MemberId>> {
-    let in_log = voters_in_log(recovered);
-    let in_history = kv::Store::peek_members(disk, HISTORY_DIR)
-        .ok()
-        .flatten()
-        .map(|(index, members)| (index, voters_of(&members)));
-    let newest = in_log.into_iter().chain(in_history);
-    let newest = newest.max_by_key(|(index, _)| *index);
-    newest.map(|(_, voters)| voters)
-}
-
-/// Returns the latest membership in the log, including entries salvaged from after the damage.
-fn voters_in_log(recovered: &Recovered) -> Option<Voters> {
-    let of_entry = |entry: &Entry| match &entry.payload {
-        Payload::Membership { membership, .. } => {
-            Some((entry.id.index, membership.all_voters().collect()))
-        }
-        Payload::Empty | Payload::Command(_) => None,
-    };
-    let salvaged = recovered.salvaged.iter().rev();
-    let entries = salvaged.chain(recovered.entries.iter().rev());
-    let base = || {
-        let base = recovered.base.as_ref()?;
-        let voters = base.membership.all_voters().collect();
-        Some((base.membership_index, voters))
-    };
-    entries.filter_map(of_entry).next().or_else(base)
-}
-
-fn voters_of(members: &kv::Members) -> BTreeSet<MemberId> {
-    let voters = members.members.values().filter(|member| !member.learner);
-    voters.map(|member| MemberId(member.id)).collect()
 }
 
 /// Completes a snapshot installation that a crash interrupted after the state was replaced. The log
@@ -260,19 +275,60 @@ fn skip_applied(
     recovered: &mut Recovered,
     store: &kv::Store,
 ) -> Result<(), LifecycleError> {
-    let members = store.reader().members();
-    let learners = members.members.values().filter(|member| member.learner);
+    let last = store.applied();
+    // The term file has gone back in time with the log. The member casts no vote during the repair.
+    if last.term > recovered.hard_state.term {
+        recovered.hard_state = HardState {
+            term: last.term,
+            vote: None,
+        };
+        write(wal, Some(recovered.hard_state), Vec::new())?;
+    }
+
     let meta = SnapshotMeta {
-        last: store.applied(),
-        // Members change one voter at a time, so the membership is never joint.
-        membership: Membership {
-            learners: learners.map(|member| MemberId(member.id)).collect(),
-            ..Membership::of_voters(voters_of(&members))
-        },
+        last,
+        membership: membership_of(&store.reader().members()),
         membership_index: store.membership_index(),
     };
     let has_moved = start_after(wal, recovered, meta)?;
     mark!("repair: the state covers damaged entries", has_moved);
+    Ok(())
+}
+
+/// Completes the repair of a damaged log from `entries`, which are all that follow the state. Raft
+/// does this in an ordinary start, but a new epoch must append its entry after them first.
+fn restore_log(
+    wal: &mut Wal,
+    recovered: &mut Recovered,
+    mut entries: Vec<Entry>,
+) -> Result<(), LifecycleError> {
+    if recovered.verdict != Verdict::Corrupt {
+        return Ok(());
+    }
+
+    entries.retain(|entry| recovered.intact_after(entry.id).is_none());
+    if let Some(first) = entries.first() {
+        recovered.entries.retain(|it| it.id.index < first.id.index);
+        recovered.entries.extend(entries.iter().cloned());
+        write(wal, None, entries)?;
+    }
+
+    wal.repaired()?;
+    recovered.verdict = Verdict::CleanEnd;
+    Ok(())
+}
+
+fn write(
+    wal: &mut Wal,
+    hard_state: Option<HardState>,
+    entries: Vec<Entry>,
+) -> Result<(), LifecycleError> {
+    wal.append(&[Persist {
+        id: PersistId(0),
+        hard_state,
+        entries,
+    }])?;
+    wal.sync()?;
     Ok(())
 }
 
@@ -282,11 +338,8 @@ fn start_after(
     recovered: &mut Recovered,
     meta: SnapshotMeta,
 ) -> Result<bool, LifecycleError> {
-    let base = recovered
-        .base
-        .as_ref()
-        .map_or(LogIndex(0), |base| base.last.index);
-    let held = recovered.entries.iter().any(|entry| entry.id == meta.last);
+    let base = recovered.first_previous().index;
+    let held = recovered.intact_after(meta.last).is_some();
     if meta.last.index <= base || held {
         return Ok(false);
     }

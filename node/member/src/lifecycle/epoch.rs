@@ -52,16 +52,9 @@ fn in_force(recovered: &Recovered) -> Option<&Membership> {
     }
 }
 
-/// Returns the ID of the last entry in the log, or of its base.
-pub fn last_entry(recovered: &Recovered) -> EntryId {
-    let base = recovered.base.as_ref().map(|base| base.last);
-    let last = recovered.entries.last().map(|entry| entry.id);
-    last.or(base).unwrap_or_default()
-}
-
 /// Builds the write that appends `membership` after all other entries, in a new term.
 fn epoch_entry(recovered: &Recovered, membership: Membership) -> Persist {
-    let last = last_entry(recovered);
+    let last = recovered.last();
     let term = Term(recovered.hard_state.term.max(last.term).0 + 1);
     let index = LogIndex(last.index.0 + 1);
     let payload = Payload::Membership {
@@ -80,7 +73,6 @@ fn epoch_entry(recovered: &Recovered, membership: Membership) -> Persist {
 mod tests {
     use super::*;
     use quorate_raft::MemberId;
-    use quorate_storage::Verdict;
 
     fn recovered(entries: Vec<Entry>, term: u64) -> Recovered {
         Recovered {
@@ -88,13 +80,8 @@ mod tests {
                 term: Term(term),
                 vote: None,
             },
-            base: None,
             entries,
-            commit: EntryId::default(),
-            verdict: Verdict::CleanEnd,
-            damaged: Vec::new(),
-            salvaged: Vec::new(),
-            remains: quorate_storage::wal::Remains::default(),
+            ..Recovered::default()
         }
     }
 

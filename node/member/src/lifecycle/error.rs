@@ -29,7 +29,7 @@ pub enum LifecycleError {
     #[error(
         "the write-ahead log is damaged ({damage}), and this member is the only voter, so it \
          cannot be repaired. The log was not changed. Run `quorate snapshot restore` with this \
-         directory or a backup as its source; `quorate wal inspect` shows what is left"
+         directory or a backup as its source"
     )]
     SingleVoterDamaged {
         /// A description of the damage to the write-ahead log.
@@ -39,8 +39,7 @@ pub enum LifecycleError {
     #[error(
         "the revision log is damaged ({damage}), and this member is the only voter, so it cannot \
          fetch a copy. The write-ahead log no longer has the entries to rebuild it. The revision \
-         log was not changed. Restore a backup into an empty data directory; `quorate wal inspect` \
-         shows what is left"
+         log was not changed. Restore a backup into an empty data directory"
     )]
     SingleVoterWithoutState {
         /// A description of the damage to the revision log.
@@ -52,6 +51,9 @@ pub enum LifecycleError {
     /// A member thread or a transport thread could not be spawned.
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
+    /// The file that marks a diverged member could not be written.
+    #[error("cannot record in the data directory that this member has diverged: {0}")]
+    Diverged(io::Error),
     /// The file that marks a quarantine could not be read or written.
     #[error("cannot access the quarantine file in the data directory: {0}")]
     Quarantine(io::Error),
@@ -74,6 +76,7 @@ impl LifecycleError {
             Self::Genesis(_)
             | Self::State(_)
             | Self::Thread(_)
+            | Self::Diverged(_)
             | Self::Quarantine(_)
             | Self::Failed(_) => false,
         }

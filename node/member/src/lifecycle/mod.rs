@@ -19,13 +19,16 @@
 //! This module does not depend on HTTP or gRPC.
 
 pub mod directory;
+mod diverged;
 mod epoch;
 pub mod error;
 pub mod genesis;
-mod history;
+pub mod inspect;
 mod join;
+pub mod plan;
 mod recover;
 pub mod restore;
+mod roster;
 pub mod running;
 mod start;
 #[cfg(test)]
@@ -69,7 +72,7 @@ pub fn idle_status(dir: &DataDir, config: &NodeConfig, seen: &PeersSeen) -> Memb
         Some(_) => Phase::Joined,
     };
     let has_peers = match (phase, &config.start) {
-        (Phase::Joined, _) => Some(seen.knows_others()),
+        (Phase::Joined, _) => Some(seen.known().knows_others()),
         (
             Phase::Unjoined,
             Start::Static {
@@ -147,8 +150,12 @@ impl Lifecycle {
             self.force_new_cluster()?;
         }
         loop {
+            let damage = diverged::damage(self.dir.identity(), &*self.env.disk);
+            (self.metrics.storage.history_damaged).set(damage.is_some().into());
+            self.shared.damage.store(damage);
             let status = idle_status(&self.dir, &self.config, &self.seen.lock());
             self.shared.publish(status);
+
             let idle = match self.dir.identity() {
                 None => match self.config.start.clone() {
                     Start::Managed => self.wait(&RequestError::Unjoined)?,
@@ -191,6 +198,12 @@ impl Lifecycle {
                     }
                     Ended::Stale => {
                         mark!("life: stays out for good");
+                        self.dir.mark_stale()?;
+                        continue;
+                    }
+                    Ended::Diverged => {
+                        mark!("life: stops with another history");
+                        diverged::mark(&*self.env.disk).map_err(LifecycleError::Diverged)?;
                         self.dir.mark_stale()?;
                         continue;
                     }
@@ -340,6 +353,11 @@ impl Lifecycle {
     /// Keeps a stale directory out of the cluster (W7, C12). It may have lost votes or
     /// acknowledgments, so it never contacts a peer again. The process stays up to report that.
     fn stay_out(&mut self, identity: Identity) -> Result<Idle, LifecycleError> {
+        if let Some(damage) = self.shared.damage.load_full() {
+            tracing::error!(member = %identity.member_id, "{}", damage.report);
+            return self.wait(&RequestError::Diverged);
+        }
+
         tracing::error!(
             member = %identity.member_id,
             start = identity.incarnation,

@@ -16,16 +16,14 @@
 //!
 //! This module does not decide whether quorum is lost.
 
-use crate::lifecycle::directory::newest_voters;
-use crate::lifecycle::epoch::last_entry;
 use crate::lifecycle::error::LifecycleError;
-use crate::lifecycle::genesis::WAL_DIR;
-use crate::lifecycle::history::{Candidates, Found, LogStart};
-use crate::lifecycle::{Idle, Lifecycle};
+use crate::lifecycle::plan::Missing;
+use crate::lifecycle::{Idle, Lifecycle, diverged};
 use crate::types::{AdminError, MemberStatus, Recover, RequestError};
 use quorate_raft::EntryId;
-use quorate_storage::{Identity, Verdict, Wal};
-use std::sync::Arc;
+use quorate_storage::{Identity, Recovered};
+
+const REMEDY: &str = "recover from another member, or restore a backup";
 
 impl Lifecycle {
     /// Waits until `Recover` or `Join` admits the fenced directory to the new epoch.
@@ -40,7 +38,7 @@ impl Lifecycle {
              campaign or serve requests. Send it Recover to recover the cluster from its data, or \
              replace it"
         );
-        if let Some(last) = self.end_of_voters_log(identity) {
+        if let Some(last) = self.end_of_voters_log(&identity) {
             self.shared.publish(MemberStatus {
                 last: last.index.0,
                 last_term: last.term.0,
@@ -50,13 +48,11 @@ impl Lifecycle {
         self.wait(&RequestError::Fenced { epoch, told })
     }
 
-    /// Returns the last entry if the log is intact and this member is a voter. It changes nothing.
-    fn end_of_voters_log(&self, identity: Identity) -> Option<EntryId> {
-        let options = self.directory(identity).log_options();
-        let examined = Wal::examine(Arc::clone(&self.env.disk), WAL_DIR, options).ok()?;
-        let recovered = examined.recovered();
-        let is_voter = newest_voters(&*self.env.disk, recovered)?.contains(&identity.member_id);
-        (is_voter && recovered.verdict != Verdict::Corrupt).then(|| last_entry(recovered))
+    /// Returns the last entry if this member could start an epoch. It changes nothing.
+    fn end_of_voters_log(&self, identity: &Identity) -> Option<EntryId> {
+        let directory = self.directory(*identity);
+        let log = directory.examine_log(directory.log_options()).ok()?;
+        self.end_to_recover(identity, log.recovered()).ok()
     }
 
     /// Begins the irreversible quorum recovery, which startup completes.
@@ -71,6 +67,10 @@ impl Lifecycle {
     /// etcd's `--force-new-cluster`: begins the next epoch without waiting for `Recover`.
     pub(super) fn force_new_cluster(&mut self) -> Result<(), LifecycleError> {
         let refused = |why| LifecycleError::Failed(format!("--force-new-cluster: {why}"));
+        if let Some(damage) = diverged::damage(self.dir.identity(), &*self.env.disk) {
+            return Err(refused(damage.report.clone()));
+        }
+
         let Some(identity) = self
             .dir
             .identity()
@@ -116,57 +116,44 @@ impl Lifecycle {
                 recover.epoch, recover.epoch
             ));
         }
-        if let Err(text) = self.open_to_recover(&identity) {
-            return invalid(text);
+        self.open_to_recover(&identity).or_else(invalid)
+    }
+
+    /// Opens the log if the directory can start an epoch.
+    fn open_to_recover(&mut self, identity: &Identity) -> Result<(), String> {
+        if let Some((_, log)) = &self.opened {
+            return self.end_to_recover(identity, log).map(drop);
         }
-        let opened = self.opened.as_ref();
-        let voters = opened.and_then(|(_, recovered)| newest_voters(&*self.env.disk, recovered));
-        if !voters.is_some_and(|voters| voters.contains(&identity.member_id)) {
-            return invalid(format!(
-                "member {} is not a voter according to its own data: recover from a voter",
-                identity.member_id
-            ));
-        }
+
+        let failed = |error: LifecycleError| format!("{error}: {REMEDY}");
+        let directory = self.directory(*identity);
+        let log = self.take_log(&directory).map_err(failed)?;
+        self.end_to_recover(identity, log.recovered())?;
+
+        self.opened = Some(log.open().map_err(failed)?);
         Ok(())
     }
 
-    /// Opens the log if the directory is intact. A new epoch has no other members that could resend
-    /// damaged data.
-    fn open_to_recover(&mut self, identity: &Identity) -> Result<(), String> {
-        const REMEDY: &str = "recover from another member, or restore a backup";
-        if self.opened.is_some() {
-            return Ok(());
-        }
+    /// Returns the directory's last entry, or the reason why it cannot start an epoch. A new epoch
+    /// has no other members that could resend damaged data.
+    fn end_to_recover(&self, identity: &Identity, log: &Recovered) -> Result<EntryId, String> {
         let directory = self.directory(*identity);
-        let options = directory.log_options();
-        let disk = Arc::clone(&self.env.disk);
-        let examined =
-            Wal::examine(disk, WAL_DIR, options).map_err(|error| format!("{error}: {REMEDY}"))?;
-        if examined.recovered().verdict == Verdict::Corrupt {
-            let damage = examined.damage().join("; ");
-            return Err(format!(
+        let plan = directory.plan(&directory.disk, self.history_options(&directory), log);
+        let plan = plan.map_err(|error| format!("{error}: {REMEDY}"))?;
+
+        match &plan.entries {
+            Err(Missing::Entries(damage)) => Err(format!(
                 "its write-ahead log is damaged ({damage}): {REMEDY}"
-            ));
+            )),
+            Err(Missing::State(_)) => Err(format!(
+                "its revision log is damaged, and its write-ahead log no longer has the entries to \
+                 rebuild it: {REMEDY}"
+            )),
+            Ok(_) if !plan.roster.is_voter(identity.member_id) => Err(format!(
+                "member {} is not a voter according to its own data: recover from a voter",
+                identity.member_id
+            )),
+            Ok(entries) => Ok(entries.last().map_or(plan.applied, |entry| entry.id)),
         }
-        let candidates = Candidates {
-            disk: &directory.disk,
-            options: directory.history_options(),
-            cluster_uuid: identity.cluster_uuid,
-            start: LogStart::of(examined.recovered()),
-        };
-        if candidates.start != LogStart::First {
-            let found = candidates.find();
-            if let Found::Damage(_) = found.map_err(|error| format!("{error}: {REMEDY}"))? {
-                return Err(format!(
-                    "its revision log is damaged, and its write-ahead log no longer has the \
-                     entries to rebuild it: {REMEDY}"
-                ));
-            }
-        }
-        let opened = examined
-            .recover()
-            .map_err(|error| format!("{error}: {REMEDY}"))?;
-        self.opened = Some(opened);
-        Ok(())
     }
 }

@@ -9,7 +9,7 @@ use crate::driver::volume::Volume;
 use crate::handle::Handle;
 use crate::ids;
 use crate::lifecycle::error::LifecycleError;
-use crate::lifecycle::{Lifecycle, idle_status};
+use crate::lifecycle::{Lifecycle, diverged, idle_status};
 use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::quarantine::Quarantine;
@@ -87,7 +87,7 @@ impl Running {
             backup_hold: (config.backup.is_some())
                 .then(|| Arc::new(Hold::new(config.hot.quota_backend_bytes))),
             installed: ArcSwap::default(),
-            damage: ArcSwapOption::empty(),
+            damage: diverged::damage(dir.identity(), &*env.disk).into(),
             lacks_state: false.into(),
             time: Mutex::default(),
             backup_reports: Mutex::default(),

@@ -7,12 +7,13 @@ use crate::driver::history::{History, leftovers};
 use crate::driver::timed::time_syncs;
 use crate::driver::{Driver, Ended};
 use crate::lifecycle::Lifecycle;
-use crate::lifecycle::directory::Directory;
+use crate::lifecycle::directory::{Directory, Log};
 use crate::lifecycle::error::LifecycleError;
 use crate::transport::Local;
 use quorate_base::env::Disk;
 use quorate_base::feature_level::FeatureLevel;
 use quorate_raft::{Config, Node, Term};
+use quorate_storage::revision_log::Options;
 use quorate_storage::space::catchup_bytes_max;
 use quorate_storage::{Identity, PeerAddresses};
 use std::sync::Arc;
@@ -26,16 +27,10 @@ const CORE_READS_MAX: usize = 1024;
 impl Lifecycle {
     pub(super) fn run_member(&mut self, identity: Identity) -> Result<Ended, LifecycleError> {
         let directory = self.directory(identity);
-        let (mut wal, recovered) = match self.opened.take() {
-            Some(opened) => opened,
-            None => directory.open_log(directory.log_options())?,
-        };
+        let log = self.take_log(&directory)?;
         let history_disk = self.history_disk();
-        let mut options = directory.history_options();
-        options.tail_bytes_max = self.limits.log_bytes as u64;
-        options.segment_bytes = self.limits.segment_bytes;
-        let (mut store, restored) =
-            directory.open_state(&history_disk, options, &mut wal, recovered)?;
+        let options = self.history_options(&directory);
+        let (wal, mut store, restored) = directory.open(log, &history_disk, options)?;
         if identity.recovering {
             self.dir.end_recovery()?;
         }
@@ -90,7 +85,23 @@ impl Lifecycle {
         Directory {
             disk: Arc::clone(&self.env.disk),
             identity,
-            peers_seen: self.seen.lock().knows_others(),
+            peers: self.seen.lock().known(),
+        }
+    }
+
+    /// Returns the log that this start has already opened, or else examines it.
+    pub(super) fn take_log(&mut self, directory: &Directory) -> Result<Log, LifecycleError> {
+        match self.opened.take() {
+            Some(opened) => Ok(Log::Open(Box::new(opened))),
+            None => directory.examine_log(directory.log_options()),
+        }
+    }
+
+    pub(super) fn history_options(&self, directory: &Directory) -> Options {
+        Options {
+            tail_bytes_max: self.limits.log_bytes as u64,
+            segment_bytes: self.limits.segment_bytes,
+            ..directory.history_options()
         }
     }
 

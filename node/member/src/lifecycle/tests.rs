@@ -10,7 +10,7 @@ use quorate_base::feature_level::FeatureLevel;
 use quorate_kv::Store;
 use quorate_raft::{HardState, MemberId, Persist, PersistId, Restored, Term};
 use quorate_storage::revision_log::Options;
-use quorate_storage::{Identity, Wal};
+use quorate_storage::{Identity, KnownPeers, Wal};
 use std::collections::BTreeSet;
 
 /// The last entry that a stopped member has applied.
@@ -68,17 +68,15 @@ fn try_start(disk: &SimDisk, new: &NewMember, incarnation: u64) -> Option<(Wal, 
             recovering: false,
             feature_level: FeatureLevel::FIRST,
         },
-        peers_seen: true,
+        peers: KnownPeers {
+            has_seeds: true,
+            ..KnownPeers::default()
+        },
     };
     let mut log_options = directory.log_options();
     log_options.segment_bytes = 64 << 10;
-    let opened = directory
-        .open_log(log_options)
-        .and_then(|(mut wal, recovered)| {
-            let (store, restored) =
-                directory.open_state(&disk.door(), options(), &mut wal, recovered)?;
-            Ok((wal, store, restored))
-        });
+    let log = directory.examine_log(log_options);
+    let opened = log.and_then(|log| directory.open(log, &disk.door(), options()));
     match opened {
         Err(_) if disk.has_failed() => None,
         opened => Some(opened.unwrap()),

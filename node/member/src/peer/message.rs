@@ -346,6 +346,8 @@ impl PeerMessage {
             | Self::BackupReport { .. }
             | Self::Resources { .. }
             | Self::BackupCheck => true,
+            // The peer may reconnect with other data, to which a comparison does not apply.
+            Self::Compare { .. } | Self::Compared { .. } => true,
             // These messages need a recent protocol, and the peer may reconnect as an older
             // version.
             Self::Serving { .. }
@@ -358,15 +360,16 @@ impl PeerMessage {
                 ..
             }
             | Self::Raft(Envelope {
-                message: Message::Received { .. } | Message::UnsyncedReadIndex { .. },
+                message:
+                    Message::Received { .. }
+                    | Message::UnsyncedReadIndex { .. }
+                    | Message::Counted { .. },
                 ..
             }) => true,
             Self::Raft(envelope) => envelope.message.is_leaderless(),
             Self::ForwardRefused { .. }
             | Self::CallReply { .. }
             | Self::LeasesReply { .. }
-            | Self::Compare { .. }
-            | Self::Compared { .. }
             | Self::Watched
             | Self::Ping { .. }
             | Self::Pong { .. }

@@ -92,7 +92,7 @@ impl TestCluster {
         self.await_leader();
     }
 
-    fn bootstrap(self) -> Self {
+    pub(super) fn bootstrap(self) -> Self {
         let bootstrap = Bootstrap {
             cluster_uuid: [7; 16],
             member_id: 1,
@@ -325,7 +325,7 @@ impl TestCluster {
     }
 
     pub(super) fn copy_of(&self, slot: usize) -> PathBuf {
-        let copy = self.root.path().join("copy");
+        let copy = self.root.path().join(format!("copy-{slot}"));
         quorate_support::shell::copy_dir(&self.slots[slot].dir, &copy).unwrap();
         copy
     }

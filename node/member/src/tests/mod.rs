@@ -7,6 +7,7 @@ mod failover;
 mod full;
 mod gate;
 mod heal;
+mod old_images;
 mod oversized;
 mod recover;
 mod rejoin;

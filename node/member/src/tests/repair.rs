@@ -1,6 +1,7 @@
 //! Tests members that have lost part of their write-ahead log or revision log.
 //!
-//! With other voters, they are repaired automatically. A sole voter exits and changes nothing.
+//! With other voters, they are repaired automatically. A sole voter uses the copies in its own
+//! directory, or else exits and changes nothing.
 
 use super::cluster::TestCluster;
 use std::collections::BTreeMap;
@@ -246,7 +247,8 @@ fn tree(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 #[test]
 fn n6_a_single_voter_with_a_damaged_log_halts_and_touches_nothing() {
-    for (what, harm) in LOG_DAMAGE {
+    // The state contains the entry with the flipped bit, and a lost header names no entry.
+    for (what, harm) in &LOG_DAMAGE[2..] {
         let mut cluster = TestCluster::bootstrapped();
         for key in 0..20 {
             cluster.put(0, &format!("key-{key}"), "x");
@@ -263,6 +265,63 @@ fn n6_a_single_voter_with_a_damaged_log_halts_and_touches_nothing() {
             }
             assert_eq!(tree(&cluster.dir(0)), before, "{what}");
         }
+    }
+}
+
+#[test]
+fn sole_voter_with_every_record_starts_and_can_begin_an_epoch() {
+    let harms = [LOG_DAMAGE[0], LOG_DAMAGE[1], HISTORY_DAMAGE[1]];
+    for ((what, harm), is_recovery) in harms.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        let mut cluster = TestCluster::bootstrapped();
+        cluster.put_many(0, 50);
+        let cluster_uuid = cluster.handle(0).status().cluster_uuid.unwrap();
+        cluster.stop(0);
+        harm(&cluster.dir(0));
+
+        if is_recovery {
+            cluster.tell_epoch(0, 2);
+        }
+        cluster.start(0);
+        if is_recovery {
+            cluster.await_phase(0, crate::Phase::Fenced);
+            let recover = crate::types::Recover {
+                cluster_uuid,
+                epoch: 2,
+                quarantine: None,
+            };
+            cluster
+                .block_on(cluster.handle(0).recover(recover))
+                .unwrap();
+        }
+
+        cluster.await_whole(0);
+        let value = cluster.current_value(0, "many-49");
+        assert_eq!(value.as_deref(), Some("x"), "{what}");
+    }
+}
+
+#[test]
+fn n5_members_repair_each_other_although_the_damage_hides_their_addition() {
+    let mut cluster = TestCluster::managed(3).bootstrap();
+    cluster.put_many(0, 30);
+    (1..3).for_each(|slot| cluster.grow(slot));
+    put(&cluster, 0, "last");
+    (0..3).for_each(|slot| _ = cluster.current_value(slot, "last"));
+
+    (0..3).for_each(|slot| cluster.stop(slot));
+    for slot in 0..3 {
+        let dir = cluster.dir(slot);
+        let key = format!("many-1{slot}");
+        for file in [segments(&dir).remove(0), history(&dir)] {
+            let bytes = fs::read(&file).unwrap();
+            let at = bytes.windows(key.len()).position(|it| it == key.as_bytes());
+            flip(&file, at.unwrap());
+        }
+    }
+
+    (0..3).for_each(|slot| cluster.start(slot));
+    for slot in 0..3 {
+        assert_eq!(cluster.current_value(slot, "last").as_deref(), Some("x"));
     }
 }
 

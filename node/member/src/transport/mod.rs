@@ -252,7 +252,7 @@ impl Transport {
         link.is_some_and(|link| link.is_refused())
     }
 
-    /// Returns the last working address of each peer whose URL needs DNS.
+    /// Returns the last working address of each peer.
     pub fn addresses(&self) -> Vec<(u64, PeerAddress)> {
         let links = self.links.lock();
         let links = links.iter();

@@ -130,9 +130,9 @@ impl Link {
         refused_ms.is_some_and(|at_ms| self.sink.now_ms() < at_ms + REFUSAL_MS)
     }
 
-    /// Returns the last working address, unless the URL leads there without DNS.
+    /// Returns the last working address.
     pub(super) fn address(&self) -> Option<PeerAddress> {
-        let place = self.state.lock().place.clone().filter(Place::needs_dns)?;
+        let place = self.state.lock().place.clone()?;
         Some(PeerAddress {
             url: place.url,
             ip: place.address.ip().to_string(),

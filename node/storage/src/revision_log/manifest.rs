@@ -58,6 +58,7 @@ impl Manifest {
             Err(error) if error.is_damage() && !is_misplaced(&error) => {
                 Self::current_copy(disk, dir).map(Some).ok_or(error)
             }
+            Ok(None) => Ok(Self::current_copy(disk, dir)),
             read => read,
         }
     }

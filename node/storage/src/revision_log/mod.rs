@@ -24,7 +24,7 @@
 //! | `manifest`, `watermark` | The list of segments; the position known to be durable |
 //! | `tail`, `flush` | Frames in memory, and writing them to disk |
 //! | `copy` | Keeping copied values out of memory |
-//! | `recover` | Recovery to the last complete mark |
+//! | `recover`, `batches` | Recovery to the last complete mark |
 //! | `read` | Reading records under a pin |
 //! | `choose`, `rewrite`, `compact` | Rewriting segments without obsolete records |
 //! | `defragment` | Rewriting them sooner, on request |
@@ -33,7 +33,6 @@
 //! | `replay` | Rebuilding the active segment from the WAL |
 //! | `snapshot`, `receive` | Sending and receiving the log in chunks |
 //! | `feed`, `hold` | Reading records in order for a backup, and keeping them until it has them |
-//! | `peek` | Reading one row of a log that is not open |
 //!
 //! This module assumes that only one process uses the directory (the data directory is locked), and
 //! that synced data is durable. It must not know about terms, votes, sockets, time, or the meaning
@@ -43,6 +42,7 @@
 //! which is in another file, recovery sees a torn write. It truncates the batch unless the WAL
 //! is known to start after it.
 
+mod batches;
 mod choose;
 mod compact;
 mod copy;
@@ -54,7 +54,6 @@ mod frame;
 mod hold;
 mod lookup;
 mod manifest;
-mod peek;
 mod read;
 mod receive;
 mod recent;
@@ -84,11 +83,11 @@ pub use feed::{Fed, Packed, Place, pack_record, unpack_records};
 pub use frame::{META_BYTES_MAX, put_disk_bytes};
 pub use hold::Hold;
 pub use lookup::find_values;
-pub use peek::peek_row;
 pub use read::{LogReader, Pin};
 pub(crate) use receive::MANIFEST_BYTES_MAX;
 pub use receive::{SnapshotReceiver, Verified};
 pub use record::{AppliedMark, Location, MetaKind, Record, Recovered, Revision, Stored};
+pub use recover::Examined;
 pub use replay::Replayable;
 pub use scrub::{Scrubbed, Scrubber};
 pub use snapshot::{Snapshot, SnapshotId, Snapshotter};
@@ -98,11 +97,11 @@ pub use watermark::forget_watermark;
 
 pub use crate::error::Error;
 
+use batches::Batch;
 use frame::Mark;
-use quorate_base::env::Disk;
 use quorate_base::env::threads::Thread;
+use quorate_base::env::{Disk, OpenMode};
 use quorate_raft::{EntryId, LogIndex};
-use recover::Batch;
 use segment::Segment;
 use shared::{MarkPoint, Shared, note_row};
 use std::sync::Arc;
@@ -217,7 +216,22 @@ impl RevisionLog {
         options: Options,
         visit: &mut dyn FnMut(Recovered<'_>),
     ) -> Result<(Self, Opened), Error> {
-        recover::open(disk, dir, options, visit)
+        Self::examine(disk, dir, options, OpenMode::Existing, visit)?.open()
+    }
+
+    /// Reads the log like [`RevisionLog::open`], but changes nothing. With [`OpenMode::ReadOnly`],
+    /// it does not even sync cached data.
+    ///
+    /// # Errors
+    /// The same as [`RevisionLog::open`].
+    pub fn examine(
+        disk: Arc<dyn Disk>,
+        dir: &str,
+        options: Options,
+        mode: OpenMode,
+        visit: &mut dyn FnMut(Recovered<'_>),
+    ) -> Result<Examined, Error> {
+        recover::examine(disk, dir, options, mode, visit)
     }
 
     /// Appends one record in memory, without I/O. It is immediately readable at its location.

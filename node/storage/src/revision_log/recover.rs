@@ -19,12 +19,12 @@
 //!
 //! This module must not know what a record means.
 
+use super::batches::{Batch, examine_tail, visit_tail};
 use super::damage::Damage;
 use super::flush::{self, Flush};
-use super::frame::{self, Kind, Mark};
 use super::manifest::{self, Listed, Manifest};
 use super::record::{AppliedMark, Location, Recovered};
-use super::scan::{Opened, Scanner, Step};
+use super::scan::Opened;
 use super::seal;
 use super::segment::{self, HEADER_BYTES, Segment};
 use super::shared::{Progress, Rows, Shared, View, note_row};
@@ -34,7 +34,7 @@ use super::watermark::{self, Durable};
 use super::{Options, RevisionLog, snapshot, verify};
 use crate::error::Error;
 use crate::space::segment_bytes_max;
-use quorate_base::checksum::crc32c_append;
+use crate::twin;
 use quorate_base::env::locks::{Condvar, Mutex, RwLock};
 use quorate_base::env::threads::spawn;
 use quorate_base::env::{Disk, File, OpenMode};
@@ -80,72 +80,175 @@ impl Gathered {
     }
 }
 
-pub(super) fn open(
+/// A log that was read and checked, but not changed. [`Examined::open`] recovers it.
+pub struct Examined {
+    disk: Arc<dyn Disk>,
+    dir: String,
+    options: Options,
+    /// The manifest, or `None` if the log has not been created yet.
+    manifest: Option<Manifest>,
+    watermark: twin::Found<Durable>,
+    gathered: Gathered,
+    /// The end of the last complete batch in the active segment.
+    end: u64,
+    found: super::Opened,
+}
+
+pub(super) fn examine(
     disk: Arc<dyn Disk>,
     dir: &str,
-    mut options: Options,
+    options: Options,
+    mode: OpenMode,
     visit: &mut dyn FnMut(Recovered<'_>),
-) -> Result<(RevisionLog, super::Opened), Error> {
-    let space = disk.space().map_err(Error::read(dir))?;
-    options.segment_bytes = options
-        .segment_bytes
-        .min(segment_bytes_max(space.total_bytes));
-    disk.create_dir(dir).map_err(Error::write("create", dir))?;
-    let parent = dir.rsplit_once('/').map_or("", |(parent, _)| parent);
-    disk.sync_dir(parent)
-        .map_err(Error::write("sync", parent))?;
-    // A killed process may have renamed the manifest without syncing the directory. Make the rename
-    // durable, because files that this manifest does not list are removed below.
-    disk.sync_dir(dir).map_err(Error::write("sync", dir))?;
-    let manifest = match Manifest::read(disk.as_ref(), dir)? {
-        Some(manifest) => manifest,
-        None => create(disk.as_ref(), dir, &options)?,
+) -> Result<Examined, Error> {
+    let exists = disk.exists(dir).map_err(Error::read(dir))?;
+    let manifest = match exists {
+        true => read_manifest(&*disk, dir)?,
+        false => None,
     };
-    let mut gathered = Gathered::default();
-    for listed in manifest.sealed() {
-        let mut visit = |found: Recovered<'_>, at| gathered.visit(found, at, visit);
-        let (mark, damage) = read_sealed(&*disk, dir, listed, options.repairs, &mut visit)?;
-        if let Some(error) = damage {
-            gathered.damage.note(listed.id, &error);
-        }
-        gathered.mark = mark.or(gathered.mark);
-        gathered
-            .add(Segment::new(dir, listed.id, listed.nonce, listed.len).ending_with(gathered.mark));
+    let mut log = Examined {
+        watermark: watermark::read(&*disk, dir, mode)?,
+        disk,
+        dir: dir.to_owned(),
+        options,
+        manifest: None,
+        gathered: Gathered::default(),
+        end: HEADER_BYTES,
+        found: super::Opened::default(),
+    };
+
+    if let Some(manifest) = &manifest {
+        log.read_sealed_segments(manifest, visit)?;
+        log.read_active_segment(manifest, mode, visit)?;
     }
-    gathered.sealed = (
-        gathered.mark.unwrap_or_default().applied.index,
-        gathered.compacted,
-    );
-    let (watermark, claim) = watermark::open(disk.as_ref(), dir)?;
-    let active = *manifest.active();
-    let (file, end) = open_active(disk.as_ref(), dir, active, claim, &mut gathered, visit)?;
-    let mark = gathered
-        .mark
-        .or(manifest.installed.as_ref().map(|i| i.mark))
-        .unwrap_or_default();
-    let is_replayable = mark.applied.index >= options.synced_min;
-    truncate_active(file.as_ref(), dir, active, end, is_replayable)?;
-    // Remove leftover files only now that the log is known to be intact.
-    manifest::remove_orphans(disk.as_ref(), dir, &manifest.segments)?;
-    snapshot::remove_left_overs(disk.as_ref(), dir, mark)?;
-    let Listed { id, nonce, .. } = active;
-    gathered.add(Segment::new(dir, id, nonce, end));
-    let opened = super::Opened {
-        mark,
-        installed: manifest.installed.clone(),
-    };
-    let flush = Flush {
-        file,
-        id,
-        nonce,
-        written: end,
-        watermark,
-        has_warned: false,
-    };
-    Ok((
-        assemble(disk, dir, options, manifest, flush, gathered, mark),
-        opened,
-    ))
+    Ok(Examined { manifest, ..log })
+}
+
+impl Examined {
+    /// Returns the state that the log has once it is open.
+    pub const fn found(&self) -> &super::Opened {
+        &self.found
+    }
+
+    fn read_sealed_segments(
+        &mut self,
+        manifest: &Manifest,
+        visit: &mut dyn FnMut(Recovered<'_>),
+    ) -> Result<(), Error> {
+        let dir = &self.dir;
+        let gathered = &mut self.gathered;
+        for listed in manifest.sealed() {
+            let mut visit = |found: Recovered<'_>, at| gathered.visit(found, at, visit);
+            let repairs = self.options.repairs;
+            let (mark, damage) = read_sealed(&*self.disk, dir, listed, repairs, &mut visit)?;
+            if let Some(error) = damage {
+                gathered.damage.note(listed.id, &error);
+            }
+            gathered.mark = mark.or(gathered.mark);
+            let segment = Segment::new(dir, listed.id, listed.nonce, listed.len);
+            gathered.add(segment.ending_with(gathered.mark));
+        }
+
+        let applied = gathered.mark.unwrap_or_default().applied;
+        gathered.sealed = (applied.index, gathered.compacted);
+        Ok(())
+    }
+
+    /// Reports the records of the last segment's complete batches, and finds where they end.
+    fn read_active_segment(
+        &mut self,
+        manifest: &Manifest,
+        mode: OpenMode,
+        visit: &mut dyn FnMut(Recovered<'_>),
+    ) -> Result<(), Error> {
+        let listed = manifest.active();
+        let path = segment::path(&self.dir, listed.id);
+        let file = open_listed(&*self.disk, &path, listed, mode)?;
+        // Sync any data that a killed process left in the page cache, and fail if that fails. Then
+        // read from the device, not from the cache (W6).
+        if mode == OpenMode::Existing {
+            file.sync_all().map_err(Error::write("sync", &path))?;
+            file.drop_cache(0, 0).map_err(Error::read(&path))?;
+        }
+
+        let len = file.len().map_err(Error::read(&path))?;
+        let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
+        let tail = examine_tail(&opened, len, Durable::proved(&self.watermark, listed.nonce))?;
+        let gathered = &mut self.gathered;
+        visit_tail(&opened, tail.end, &mut |found, at| {
+            gathered.visit(found, at, visit)
+        })?;
+
+        let installed = manifest.installed.clone();
+        let mark = tail.mark.or(gathered.mark);
+        let mark = mark.or(installed.as_ref().map(|it| it.mark));
+        self.found = super::Opened {
+            mark: mark.unwrap_or_default(),
+            installed,
+        };
+        self.end = tail.end;
+
+        // Unless the WAL can replay every later entry, the rest was synced and may be the only
+        // copy.
+        if len != tail.end && self.found.mark.applied.index < self.options.synced_min {
+            let what = "a batch that is no longer in the WAL is invalid";
+            return Err(opened.corrupt(tail.end, what));
+        }
+        Ok(())
+    }
+
+    /// Creates the log if it is new, and removes a torn end and leftover files. The log must have
+    /// been examined with [`OpenMode::Existing`].
+    ///
+    /// # Errors
+    /// If the device fails, or has no space for a new log.
+    pub fn open(mut self) -> Result<(RevisionLog, super::Opened), Error> {
+        let disk = &*self.disk;
+        let dir = self.dir.as_str();
+        let space = disk.space().map_err(Error::read(dir))?;
+        let bytes_max = segment_bytes_max(space.total_bytes);
+        self.options.segment_bytes = self.options.segment_bytes.min(bytes_max);
+
+        disk.create_dir(dir).map_err(Error::write("create", dir))?;
+        let parent = dir.rsplit_once('/').map_or("", |(parent, _)| parent);
+        disk.sync_dir(parent)
+            .map_err(Error::write("sync", parent))?;
+        // A killed process may have renamed the manifest without syncing the directory. Make the
+        // rename durable, because files that this manifest does not list are removed below.
+        disk.sync_dir(dir).map_err(Error::write("sync", dir))?;
+        let manifest = match self.manifest {
+            Some(manifest) => manifest,
+            None => create(disk, dir, &self.options)?,
+        };
+
+        let watermark = watermark::open(disk, dir, &self.watermark)?;
+        let Listed { id, nonce, .. } = *manifest.active();
+        let file = truncate_active(disk, &segment::path(dir, id), self.end)?;
+        let mark = self.found.mark;
+        manifest::remove_orphans(disk, dir, &manifest.segments)?;
+        snapshot::remove_left_overs(disk, dir, mark)?;
+
+        let mut gathered = self.gathered;
+        gathered.add(Segment::new(dir, id, nonce, self.end));
+        let flush = Flush {
+            file,
+            id,
+            nonce,
+            written: self.end,
+            watermark,
+            has_warned: false,
+        };
+        let log = assemble(
+            self.disk,
+            dir,
+            self.options,
+            manifest,
+            flush,
+            gathered,
+            mark,
+        );
+        Ok((log, self.found))
+    }
 }
 
 fn assemble(
@@ -219,8 +322,12 @@ fn assemble(
     RevisionLog::assemble(shared, active, end, mark, compacted)
 }
 
-/// Creates the log in an empty directory. It is safe to repeat after a crash.
-fn create(disk: &dyn Disk, dir: &str, options: &Options) -> Result<Manifest, Error> {
+/// Returns the manifest, or `None` if the directory has no records.
+fn read_manifest(disk: &dyn Disk, dir: &str) -> Result<Option<Manifest>, Error> {
+    if let Some(manifest) = Manifest::read(disk, dir)? {
+        return Ok(Some(manifest));
+    }
+
     for name in disk.list(dir).map_err(Error::read(dir))? {
         let Some(id) = segment::number(&name) else {
             continue;
@@ -241,6 +348,11 @@ fn create(disk: &dyn Disk, dir: &str, options: &Options) -> Result<Manifest, Err
             });
         }
     }
+    Ok(None)
+}
+
+/// Creates the log in a directory without records. It is safe to repeat after a crash.
+fn create(disk: &dyn Disk, dir: &str, options: &Options) -> Result<Manifest, Error> {
     manifest::remove_orphans(disk, dir, &[])?;
     let nonce = segment::nonce(options.identity, 1);
     segment::create(disk, &segment::path(dir, 1), 1, nonce)?;
@@ -330,180 +442,17 @@ pub(super) fn read_sealed(
     Ok((survey.last_mark, Some(error).filter(Error::is_corrupt)))
 }
 
-/// Opens the last segment, and reports the records of its complete batches. Returns the file and
-/// the offset at which to append. All data before that offset is durable.
-fn open_active(
-    disk: &dyn Disk,
-    dir: &str,
-    listed: Listed,
-    claim: Option<Durable>,
-    gathered: &mut Gathered,
-    visit: &mut dyn FnMut(Recovered<'_>),
-) -> Result<(Box<dyn File>, u64), Error> {
-    let path = segment::path(dir, listed.id);
-    let file = open_listed(disk, &path, &listed, OpenMode::Existing)?;
-    // Sync any data that a killed process left in the page cache, and fail if that fails. Then read
-    // from the device, not from the cache (W6).
-    file.sync_all().map_err(Error::write("sync", &path))?;
-    file.drop_cache(0, 0).map_err(Error::read(&path))?;
-    let len = file.len().map_err(Error::read(&path))?;
-    let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
-    let proved = Durable::proved_of(claim, listed.nonce);
-    let tail = examine_tail(&opened, len, proved)?;
-    visit_tail(&opened, tail.end, &mut |found, at| {
-        gathered.visit(found, at, visit)
-    })?;
-    gathered.mark = tail.mark.or(gathered.mark);
-    Ok((file, tail.end))
-}
+/// Opens the last segment for appending, and removes a torn end or a footer after `end`.
+fn truncate_active(disk: &dyn Disk, path: &str, end: u64) -> Result<Box<dyn File>, Error> {
+    let file = disk.open(path, OpenMode::Existing);
+    let file = file.map_err(Error::read(path))?;
 
-/// Removes a torn end or a footer after `end`. Unless the WAL can replay every entry from there,
-/// those bytes were synced, and may be the only copy.
-fn truncate_active(
-    file: &dyn File,
-    dir: &str,
-    listed: Listed,
-    end: u64,
-    is_replayable: bool,
-) -> Result<(), Error> {
-    let path = segment::path(dir, listed.id);
-    if file.len().map_err(Error::read(&path))? == end {
-        return Ok(());
+    if file.len().map_err(Error::read(path))? != end {
+        mark!("history: a torn end is cut off");
+        file.set_len(end).map_err(Error::write("cut", path))?;
+        file.sync_all().map_err(Error::write("sync", path))?;
     }
-    if !is_replayable {
-        let opened = Opened::new(file, &path, listed.id, listed.nonce);
-        return Err(opened.corrupt(end, "a batch that is no longer in the WAL is invalid"));
-    }
-    mark!("history: a torn end is cut off");
-    file.set_len(end).map_err(Error::write("cut", &path))?;
-    file.sync_all().map_err(Error::write("sync", &path))
-}
-
-/// Passes an unsealed segment's records up to `end`, as found by `examine_tail`, to `visit`.
-pub(super) fn visit_tail(
-    segment: &Opened<'_>,
-    end: u64,
-    visit: &mut dyn FnMut(Recovered<'_>, Location),
-) -> Result<(), Error> {
-    let mut scanner = segment.scan(HEADER_BYTES, end);
-    while let Some(found) = scanner.frame()? {
-        if found.header.kind != Kind::Mark {
-            let frame_len = u32::try_from(found.bytes.len()).expect("frames are below 4 GiB");
-            let at = Location::new(segment.id, found.offset, frame_len);
-            let record = seal::recovered(&found.header, found.body(), at);
-            let corrupt = || segment.corrupt(found.offset, "invalid record body");
-            visit(record.ok_or_else(corrupt)?, at);
-        }
-    }
-    Ok(())
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct WholeTail {
-    pub mark: Option<AppliedMark>,
-    pub end: u64,
-    pub records: u64,
-    pub marks: u64,
-    /// The offset of the first invalid frame, if there is one.
-    pub torn_at: Option<u64>,
-}
-
-/// Finds the last complete batch of an unsealed segment. Fails if synced data is damaged. The first
-/// `proved` bytes are known to be synced, and later batch markers or a footer can prove more.
-pub(super) fn examine_tail(
-    segment: &Opened<'_>,
-    len: u64,
-    mut proved: u64,
-) -> Result<WholeTail, Error> {
-    let mut tail = WholeTail {
-        mark: None,
-        end: HEADER_BYTES,
-        records: 0,
-        marks: 0,
-        torn_at: None,
-    };
-    let mut batch = Batch::default();
-    let mut scanner = segment.scan_unsynced(HEADER_BYTES, len);
-    let bad = loop {
-        match scanner.next()? {
-            Step::End => break None,
-            Step::Bad { what } => break Some(what),
-            Step::Frame(found) => match found.header.kind {
-                Kind::Index | Kind::Chunks => {
-                    mark!("history: a seal was interrupted");
-                    // A footer is written only after all records before it are durable.
-                    proved = proved.max(found.offset);
-                    break None;
-                }
-                Kind::Mark => {
-                    let mark = frame::decode_mark(found.body());
-                    let Some(mark) = mark.filter(|mark| batch.is_ended_by(mark)) else {
-                        return Err(segment.corrupt(found.offset, "apply batch checksum mismatch"));
-                    };
-                    proved = proved.max(mark.synced);
-                    tail.mark = Some(mark.said);
-                    tail.end = found.offset + found.bytes.len() as u64;
-                    tail.records += u64::from(batch.records);
-                    tail.marks += 1;
-                    batch = Batch::default();
-                }
-                _ => batch.add(found.header.body_crc),
-            },
-        }
-    };
-    let position = scanner.position();
-    if bad.is_some() {
-        tail.torn_at = Some(position);
-        proved = proved.max(proof_beyond(&mut scanner)?);
-    }
-    // Syncs always end at a batch boundary. If the last complete batch ends before the offset known
-    // to be durable, synced data is damaged or missing.
-    if tail.end < proved {
-        mark!("history: synced bytes are damaged");
-        let what = bad.unwrap_or("previously written data is missing");
-        return Err(segment.corrupt(position, what));
-    }
-    Ok(tail)
-}
-
-/// Scans past an invalid frame (W3), and returns the offset that later batch markers and footers
-/// prove was durable. A later record proves nothing, because a disk may reorder unsynced writes.
-fn proof_beyond(scanner: &mut Scanner<'_>) -> Result<u64, Error> {
-    let mut proved = 0;
-    while scanner.resume()? {
-        while let Step::Frame(found) = scanner.next()? {
-            let body = found.body();
-            match found.header.kind {
-                Kind::Mark => {
-                    proved = frame::decode_mark(body).map_or(proved, |m| proved.max(m.synced));
-                }
-                Kind::Index | Kind::Chunks => {
-                    proved = seal::data_end(body).map_or(proved, |end| proved.max(end));
-                }
-                _ => {}
-            }
-        }
-    }
-    Ok(proved)
-}
-
-/// The record count and checksum of an apply batch, computed on both writing and reading.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Batch {
-    pub records: u32,
-    /// The checksum over the records' body checksums.
-    pub crc: u32,
-}
-
-impl Batch {
-    pub fn add(&mut self, body_crc: u32) {
-        self.records += 1;
-        self.crc = crc32c_append(self.crc, &body_crc.to_le_bytes());
-    }
-
-    fn is_ended_by(&self, mark: &Mark) -> bool {
-        self.records == mark.records && self.crc == mark.batch_crc
-    }
+    Ok(file)
 }
 
 impl RevisionLog {

@@ -3,11 +3,12 @@
 //! `compact.rs` explains which records are dropped and which tombstones must be kept. This module
 //! must not know why these segments were chosen or what happens to them afterward.
 
+use super::batches::Batch;
 use super::compact::{KeyIndex, Moved};
 use super::frame::{self, Header, Kind};
 use super::manifest::Listed;
 use super::record::{AppliedMark, Location, MetaKind, Record, Recovered};
-use super::recover::{self, Batch};
+use super::recover;
 use super::scan::Opened;
 use super::seal::{self, IndexSyncs};
 use super::segment::{self, HEADER_BYTES};

@@ -121,6 +121,7 @@ impl Survey {
         segment.visit_intact(frames_end, &mut |frame| found.frame(segment, frame))?;
         found.skip_to(frames_end);
         let first = found.gaps.first().map_or(frames_end, |gap| gap.start);
+        found.data_end = found.data_end.or_else(|| found.footer_start(segment));
         let trailer = segment::read_trailer(segment, listed.len).ok().flatten();
         let what = "both the records and the footer are incomplete";
         found
@@ -218,6 +219,16 @@ impl Surveyor {
             }
             _ => self.records += 1,
         }
+    }
+
+    /// Returns the end of the last mark, if the valid header of a footer frame follows there.
+    fn footer_start(&self, segment: &Opened<'_>) -> Option<u64> {
+        let (_, offset) = self.mark?;
+        let mut bytes = [0; frame::HEADER_BYTES];
+        read_around(segment.file, &mut bytes, offset);
+
+        let header = frame::decode_header(&bytes, segment.nonce, offset)?;
+        matches!(header.kind, Kind::Index | Kind::Chunks).then_some(offset)
     }
 
     fn finish(self, trailer: Option<Trailer>) -> Option<Survey> {

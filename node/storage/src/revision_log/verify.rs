@@ -3,8 +3,9 @@
 //! A start checks what it reads: the outline and footer of each sealed segment, and the active
 //! segment. The scrubber and the commands that read a data directory check every frame.
 
+use super::batches::examine_tail;
 use super::manifest::{self, Listed, Manifest};
-use super::recover::{examine_tail, open_listed};
+use super::recover::open_listed;
 use super::scan::Opened;
 use super::segment::{self, HEADER_BYTES, TRAILER_BYTES, Trailer};
 use super::watermark::{self, Durable};
@@ -50,7 +51,8 @@ pub fn verify(disk: &dyn Disk, dir: &str, synced_min: LogIndex) -> Vec<String> {
         let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
         if listed == manifest.active() {
             let len = file.len().map_err(Error::read(&path))?;
-            let proved = Durable::proved_of(watermark::peek(disk, dir)?, listed.nonce);
+            let found = watermark::read(disk, dir, OpenMode::ReadOnly)?;
+            let proved = Durable::proved(&found, listed.nonce);
             mark = examine_tail(&opened, len, proved)?.mark.or(mark);
             return Ok(());
         }

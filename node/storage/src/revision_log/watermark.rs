@@ -24,8 +24,9 @@ impl Small for Durable {
 }
 
 impl Durable {
-    /// Returns the durable length of the segment `nonce`, or 0 unless `claim` names that segment.
-    pub fn proved_of(claim: Option<Self>, nonce: u64) -> u64 {
+    /// Returns the durable length of the segment `nonce`, or 0 unless `found` names that segment.
+    pub fn proved(found: &Found<Self>, nonce: u64) -> u64 {
+        let claim = found.newest().map(|record| record.content);
         claim.map_or(0, |claim| if claim.nonce == nonce { claim.end } else { 0 })
     }
 }
@@ -49,15 +50,16 @@ pub fn forget_watermark(disk: &dyn Disk, dir: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// Opens or creates the watermark files, and returns them with the latest valid claim.
-pub(super) fn open(disk: &dyn Disk, dir: &str) -> Result<(Claim<Durable>, Option<Durable>), Error> {
-    let found = Found::read(disk, &name(dir), None, OpenMode::Existing)?;
-    let claim = Claim::open(disk, &name(dir), ANY_OWNER, &found)?;
-    Ok((claim, found.newest().map(|record| record.content)))
+/// Reads the watermark files, without changing them.
+pub(super) fn read(disk: &dyn Disk, dir: &str, mode: OpenMode) -> Result<Found<Durable>, Error> {
+    Found::read(disk, &name(dir), None, mode)
 }
 
-/// Returns the latest valid claim, without changing anything.
-pub(super) fn peek(disk: &dyn Disk, dir: &str) -> Result<Option<Durable>, Error> {
-    let found = Found::read(disk, &name(dir), None, OpenMode::ReadOnly)?;
-    Ok(found.newest().map(|record| record.content))
+/// Opens or creates the watermark files, whose content is `found`.
+pub(super) fn open(
+    disk: &dyn Disk,
+    dir: &str,
+    found: &Found<Durable>,
+) -> Result<Claim<Durable>, Error> {
+    Claim::open(disk, &name(dir), ANY_OWNER, found)
 }

@@ -323,6 +323,31 @@ impl Wal {
         self.guarded(|wal| wal.files.forget(index))
     }
 
+    /// Records that entries after the last one may have been lost, and begins a repair. Durable on
+    /// return. The current segment stays unsealed, so every version reads its end as damaged.
+    ///
+    /// # Errors
+    /// [`Error::NoSpace`]: nothing has changed. Anything else is fatal.
+    pub fn lose_end(&mut self) -> Result<(), Error> {
+        self.guarded(|wal| {
+            let bytes = segment_for(0, wal.next_header_bytes(&[]));
+            wal.files.provide(&[wal.options.segment_bytes.max(bytes)])?;
+            wal.sync_file()?;
+
+            wal.repairing = true;
+            let mut header = wal.next_header(Start::Resume, wal.shape.meta());
+            // This claims that the whole old segment was synced, so its end is not a torn one.
+            header.synced = Position {
+                segment: header.id,
+                offset: 0,
+            };
+            let begun = wal.files.begin(&wal.options, bytes, header)?;
+            wal.enter(begun);
+
+            wal.copy.write_durably(&wal.context.synced)
+        })
+    }
+
     /// Ends a repair, which must be complete ([`quorate_raft::Repair`]). Durable on return.
     pub fn repaired(&mut self) -> Result<(), Error> {
         self.guarded(|wal| {

@@ -20,12 +20,12 @@ use crate::space::segment_bytes_max;
 use crate::twin::{self, Claim, Twin};
 use crate::unreadable::read_around;
 use quorate_base::env::{Disk, OpenMode, resize_zeroed};
-use quorate_raft::{Entry, EntryId, HardState, LogIndex, SnapshotMeta, mark};
+use quorate_raft::{Entry, EntryId, HardState, LogIndex, SnapshotMeta, entries_between, mark};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// The state recovered from the WAL. All of it is durable.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
     /// The Raft term and vote that were saved last, or the default for a new log.
     pub hard_state: HardState,
@@ -38,8 +38,10 @@ pub struct Recovered {
     /// The newest entry known to be committed, which is one of `entries` or the base; 0/0 for none.
     pub commit: EntryId,
     /// The condition of the log. [`Verdict::Corrupt`] means that it is under repair: the member
-    /// must not acknowledge entries before [`Wal::repaired`]. A single voter must halt instead.
+    /// must not acknowledge entries before [`Wal::repaired`].
     pub verdict: Verdict,
+    /// A description of each damaged file, with the position and the cause.
+    pub damaged_files: Vec<String>,
     /// The index ranges lost to damage. This member may have held and acknowledged those entries.
     pub damaged: Vec<DamagedRange>,
     /// Valid entries found after damage, possibly with gaps. This member wrote each of them, but a
@@ -47,6 +49,39 @@ pub struct Recovered {
     pub salvaged: Vec<Entry>,
     /// What a log under repair can be restored from. It is empty for any other log.
     pub remains: Remains,
+}
+
+impl Recovered {
+    /// Returns the entry before the first one.
+    pub fn first_previous(&self) -> EntryId {
+        self.base.as_ref().map(|base| base.last).unwrap_or_default()
+    }
+
+    /// Returns the last intact entry, or the base if there is none.
+    pub fn last(&self) -> EntryId {
+        let last = self.entries.last().map(|entry| entry.id);
+        last.unwrap_or_else(|| self.first_previous())
+    }
+
+    /// Returns the intact entries after `id`, or `None` unless that is one of them or the base.
+    pub fn intact_after(&self, id: EntryId) -> Option<&[Entry]> {
+        let count = self.entries.partition_point(|it| it.id.index <= id.index);
+        let (before, after) = self.entries.split_at(count);
+
+        let found = before.last().map(|entry| entry.id);
+        (found.unwrap_or_else(|| self.first_previous()) == id).then_some(after)
+    }
+
+    /// Returns all entries after `id`, or `None` if one of them may be lost. Damage loses nothing
+    /// if it is only in earlier entries.
+    pub fn all_after(&self, id: EntryId) -> Option<Vec<Entry>> {
+        match self.verdict {
+            Verdict::CleanEnd | Verdict::Torn => self.intact_after(id).map(<[Entry]>::to_vec),
+            Verdict::Corrupt => {
+                entries_between(self.remains.remnants.clone(), id, self.remains.end?)
+            }
+        }
+    }
 }
 
 /// The contents of a WAL directory and their classification, before recovery changes anything.
@@ -81,6 +116,28 @@ impl Found {
             }
         });
         told.collect()
+    }
+
+    /// Moves the entries out of this value, and returns them with the rest of the log's state.
+    pub(crate) fn take_recovered(&mut self, disk: &dyn Disk, dir: &str) -> Recovered {
+        let verdict = self.verdict();
+        let is_corrupt = verdict == Verdict::Corrupt;
+        let damaged_files = is_corrupt.then(|| self.damage(disk, dir));
+        let remains = is_corrupt.then(|| remains::collect(&self.survey));
+
+        let hard_state = self.hard_state().unwrap_or_default();
+        let folded = &mut self.folded;
+        Recovered {
+            hard_state,
+            base: (folded.base.clone()).filter(|base| *base != SnapshotMeta::default()),
+            entries: std::mem::take(&mut folded.entries),
+            commit: folded.commit,
+            verdict,
+            damaged_files: damaged_files.unwrap_or_default(),
+            damaged: std::mem::take(&mut folded.damaged),
+            salvaged: std::mem::take(&mut folded.salvaged),
+            remains: remains.unwrap_or_default(),
+        }
     }
 
     pub(crate) fn verdict(&self) -> Verdict {
@@ -222,23 +279,7 @@ pub(super) fn examine(
     let found = load(&*disk, dir, options.log_id, options.was_member, mode);
     let mut found = found.map_err(misplaced)?;
     refuse(&*disk, dir, &options, &found)?;
-    let recovered = Recovered {
-        hard_state: found.hard_state().unwrap_or_default(),
-        base: found
-            .folded
-            .base
-            .clone()
-            .filter(|base| *base != SnapshotMeta::default()),
-        entries: std::mem::take(&mut found.folded.entries),
-        commit: found.folded.commit,
-        verdict: found.verdict(),
-        remains: match found.verdict() {
-            Verdict::Corrupt => remains::collect(&found.survey),
-            _ => Remains::default(),
-        },
-        damaged: std::mem::take(&mut found.folded.damaged),
-        salvaged: std::mem::take(&mut found.folded.salvaged),
-    };
+    let recovered = found.take_recovered(&*disk, dir);
     Ok(Examined {
         disk,
         dir: dir.to_owned(),
@@ -252,11 +293,6 @@ impl Examined {
     /// Returns the state that was found. It is durable only after [`Examined::recover`].
     pub const fn recovered(&self) -> &Recovered {
         &self.recovered
-    }
-
-    /// Returns a human-readable description of each damaged file, with the position and cause.
-    pub fn damage(&self) -> Vec<String> {
-        self.found.damage(&*self.disk, &self.dir)
     }
 
     /// Acts on the verdict: creates a new log, truncates a torn end, or resumes after damage. All

@@ -295,3 +295,25 @@ fn log_starts_at_a_snapshot_despite_damage_before_its_empty_segment() {
         }
     }
 }
+
+#[test]
+fn recorded_loss_survives_a_crash_at_every_write_and_ends_with_the_repair() {
+    for operations in 0.. {
+        let (disk, mut wal) = truncated();
+        disk.stop_after(operations);
+        let is_recorded = wal.lose_end().is_ok();
+
+        for disk in disk.crash_states(4) {
+            let (mut wal, found) = Wal::open(disk.door(), "wal", options(2)).unwrap();
+            assert_eq!((found.last(), found.remains.end), (id(2, 4), None));
+            assert!(found.verdict == Verdict::Corrupt || !is_recorded);
+
+            wal.repaired().unwrap();
+            let (_, found) = Wal::open(disk.door(), "wal", options(3)).unwrap();
+            assert_eq!((found.last(), found.verdict), (id(2, 4), Verdict::CleanEnd));
+        }
+        if is_recorded {
+            break;
+        }
+    }
+}

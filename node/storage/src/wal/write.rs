@@ -260,26 +260,11 @@ impl Wal {
             id,
             |_| {},
         );
-        let begun = self.files.begin(
-            &self.options,
-            at_least,
-            segment::SegmentHeader {
-                log_id: self.options.log_id,
-                id: next,
-                capacity: 0,
-                incarnation: self.options.incarnation,
-                start,
-                whole: !self.repairing,
-                previous: if start == Start::Continues {
-                    seal_crc
-                } else {
-                    0
-                },
-                oldest: self.segments.front().map_or(next, |segment| segment.id),
-                synced: self.context.synced,
-                base,
-            },
-        )?;
+        let mut header = self.next_header(start, base);
+        if start == Start::Continues {
+            header.previous = seal_crc;
+        }
+        let begun = self.files.begin(&self.options, at_least, header)?;
         let offset = u64::from(self.end.offset);
         self.file
             .write_all_at(&seal, offset)
@@ -287,6 +272,23 @@ impl Wal {
         self.file.sync().context("sync", || self.path.clone())?;
         self.enter(begun);
         self.write_copy()
+    }
+
+    /// Returns the header of the next segment, without a link to the seal of the current one.
+    pub(super) fn next_header(&self, start: Start, base: SnapshotMeta) -> segment::SegmentHeader {
+        let id = self.files.next_id();
+        segment::SegmentHeader {
+            log_id: self.options.log_id,
+            id,
+            capacity: 0,
+            incarnation: self.options.incarnation,
+            start,
+            whole: !self.repairing,
+            previous: 0,
+            oldest: self.segments.front().map_or(id, |segment| segment.id),
+            synced: self.context.synced,
+            base,
+        }
     }
 
     /// Makes `begun` the current segment. All earlier records must be synced.

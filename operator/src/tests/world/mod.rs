@@ -145,6 +145,8 @@ pub struct World {
     pub stalled_disk: Option<Slot>,
     /// The ordinal of the member that reports damaged data.
     pub damaged: Option<Slot>,
+    /// The member that reports that its data directory is stale.
+    pub stale_member: Option<MemberId>,
     /// The members that report that they do not serve clients.
     pub not_serving: BTreeMap<Slot, crate::observed::NotServing>,
     /// The names of the steps that the platform rejects. `failed` records those failures.
@@ -199,6 +201,7 @@ impl World {
             short: BTreeMap::new(),
             stalled_disk: None,
             damaged: None,
+            stale_member: None,
             not_serving: BTreeMap::new(),
             refused: BTreeSet::new(),
             failed: Vec::new(),
@@ -535,6 +538,14 @@ impl World {
                     member: Some(member),
                     why: Refusing::Fenced,
                     message: "its epoch has ended".to_owned(),
+                }
+            }
+            Some((cluster_uuid, member)) if self.stale_member == Some(member) => {
+                NodeState::Refusing {
+                    cluster_uuid: Some(cluster_uuid),
+                    member: Some(member),
+                    why: Refusing::RolledBack,
+                    message: "it is stale".to_owned(),
                 }
             }
             Some((cluster_uuid, member)) => NodeState::Joined {

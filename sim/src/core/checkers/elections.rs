@@ -106,6 +106,7 @@ impl Checks {
             | Message::AppendResponse { .. }
             | Message::Committed { .. }
             | Message::Heartbeat { .. }
+            | Message::Counted { .. }
             | Message::HeartbeatResponse { .. }
             | Message::Received { .. }
             | Message::ReadIndex { .. }

@@ -27,6 +27,7 @@ impl Checks {
             Message::Append { .. }
             | Message::Committed { .. }
             | Message::Heartbeat { .. }
+            | Message::Counted { .. }
             | Message::TimeoutNow => vote_missing(on_disk, envelope, envelope.from),
             Message::AppendResponse {
                 outcome: AppendOutcome::Matched { last },

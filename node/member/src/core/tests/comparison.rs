@@ -1,24 +1,28 @@
-//! Tests that two members detect that they applied different values for the same entry.
+//! Tests that members find out that their histories differ, and which of them stops.
 
 use super::fixture::{TestCore, entry, put};
 use crate::core::comparison::Comparison;
-use crate::peer::PeerMessage;
-use quorate_kv::AlarmKind;
+use crate::peer::{PeerMessage, ServingReport};
+use crate::types::{CatchUp, Phase};
 use quorate_raft::{EntryId, LogIndex, Message, Term};
 
-/// A follower that has applied this value as entry 2, and wants to compare.
+const fn id(term: u64, index: u64) -> EntryId {
+    EntryId {
+        term: Term(term),
+        index: LogIndex(index),
+    }
+}
+
+/// A follower of its first peer, which has applied this value as entry 2.
 fn follower(value: &[u8]) -> TestCore {
     let mut lone = TestCore::of(3, 1 << 20);
-    let term = Term(1);
-    let index = LogIndex(1);
     let append = Message::Append {
-        prev: EntryId { term, index },
+        prev: id(1, 1),
         entries: vec![entry(2, 2, &put(7, 1, value))],
         commit: LogIndex(2),
     };
     lone.hear_raft(lone.peers[0], 2, append);
     lone.core.connected = lone.peers.iter().map(|peer| (*peer, 0)).collect();
-    lone.core.comparison = Comparison::new(true);
     lone
 }
 
@@ -27,60 +31,130 @@ fn said(lone: &mut TestCore, is_wanted: fn(&PeerMessage) -> bool) -> Vec<PeerMes
     sent.filter(is_wanted).collect()
 }
 
-/// Whether a member proposes the alarm when its peers have applied these values.
-fn raises_the_alarm(own: &[u8], others: [&[u8]; 2]) -> bool {
-    let mut asker = follower(own);
+/// Lets `asker` compare with its peer at `at`, which has applied `value`.
+fn compare(asker: &mut TestCore, at: usize, value: &[u8]) {
     asker.tick();
-    let questions = said(&mut asker, |it| matches!(it, PeerMessage::Compare { .. }));
-    assert_eq!(questions.len(), 2);
-    for (at, question) in questions.into_iter().enumerate() {
-        let mut other = follower(others[at]);
-        other.hear(other.peers[0], question);
-        other.tick();
-        let mut answers = said(&mut other, |it| matches!(it, PeerMessage::Compared { .. }));
-        asker.hear(asker.peers[at], answers.remove(0));
+    let question = said(asker, |it| matches!(it, PeerMessage::Compare { .. })).remove(at);
+
+    let mut other = follower(value);
+    other.hear(other.peers[0], question);
+    other.tick();
+    let answer = said(&mut other, |it| matches!(it, PeerMessage::Compared { .. })).remove(0);
+    asker.hear(asker.peers[at], answer);
+}
+
+/// Confirms the member's pending read round with this floor, as its leader.
+fn confirm(lone: &mut TestCore, floor: u64) {
+    lone.core.probe();
+    lone.turn();
+    let read = lone
+        .take_sent()
+        .into_iter()
+        .rev()
+        .find_map(|(_, sent)| match sent {
+            PeerMessage::Raft(envelope) => match envelope.message {
+                Message::ReadIndex { read } => Some(read),
+                _ => None,
+            },
+            _ => None,
+        });
+
+    let floor = Some(LogIndex(floor));
+    let read = read.unwrap();
+    lone.hear_raft(lone.peers[0], 2, Message::ReadIndexResponse { read, floor });
+}
+
+/// Runs for ten election timeouts, in which the first `count` peers report that they have a quorum.
+fn is_outvoted_by(lone: &mut TestCore, count: usize) -> bool {
+    let config = lone.core.config();
+    for _ in 0..10 * config.election_ms / config.tick_ms {
+        for (at, peer) in lone.peers.clone().into_iter().enumerate() {
+            let report = ServingReport {
+                has_quorum: at < count,
+                ..ServingReport::default()
+            };
+            lone.hear(peer, PeerMessage::Serving { report });
+        }
+        lone.tick();
     }
-    // Act as the leader too, by applying the member's proposals as the next entries.
-    let forwards = said(&mut asker, |it| matches!(it, PeerMessage::Forward { .. }));
-    let commands = forwards.into_iter().flat_map(|forward| match forward {
-        PeerMessage::Forward { commands, .. } => commands,
-        _ => Vec::new(),
-    });
-    for (index, (_, command)) in (3..).zip(commands) {
-        asker.core.apply_one(&entry(2, index, &command)).unwrap();
-    }
-    let alarms = asker.core.store().reader().alarms();
-    let own = (AlarmKind::Corrupt, asker.core.id());
-    alarms.iter().any(|alarm| (alarm.kind, alarm.member) == own)
+    lone.core.is_outvoted()
+}
+
+fn assert_out(lone: &TestCore) {
+    assert_eq!(lone.core.phase(), Phase::Doubted);
+    assert!(!lone.core.catch_up().may_serve());
+    assert!(lone.core.damage(None).unwrap().is_diverged);
 }
 
 #[test]
-fn state_digest_comparison_is_retried_until_enough_peers_respond() {
-    for (is_equal, questions) in [(true, 0), (false, 2)] {
-        let mut asker = follower(b"a");
-        asker.tick();
-        asker.hear(asker.peers[0], PeerMessage::Compared { is_equal });
-        asker.take_sent();
-        let later_ms = asker.core.now_ms() + asker.core.config().election_ms;
-        asker.core.set_now_us(later_ms * 1000);
-        asker.tick();
-        let asked = said(&mut asker, |it| matches!(it, PeerMessage::Compare { .. }));
-        assert_eq!(asked.len(), questions);
+fn member_whose_state_differs_from_its_leaders_stops_only_if_a_quorum_continues() {
+    // One peer alone can have a quorum if its image is from when it was the only voter.
+    for count in 0..=2 {
+        let mut lone = follower(b"a");
+        let leader = lone.peers[0];
+        compare(&mut lone, 0, b"b");
+        assert_out(&lone);
+
+        let commit = LogIndex(2);
+        lone.hear_raft(leader, 2, Message::Heartbeat { commit, round: 1 });
+        assert_out(&lone);
+        assert_eq!(is_outvoted_by(&mut lone, count), count == 2);
     }
 }
 
 #[test]
-fn only_a_member_that_differs_from_the_majority_raises_the_corrupt_alarm() {
-    assert!(!raises_the_alarm(b"a", [b"a", b"a"]));
-    assert!(!raises_the_alarm(b"a", [b"a", b"b"]));
-    assert!(raises_the_alarm(b"b", [b"a", b"a"]));
+fn member_that_agrees_with_its_leader_keeps_serving_and_raises_no_alarm() {
+    let mut lone = follower(b"a");
+    confirm(&mut lone, 2);
+    compare(&mut lone, 1, b"b");
+
+    assert_eq!(lone.core.phase(), Phase::Joined);
+    assert_eq!(lone.core.catch_up(), CatchUp::Complete);
+    assert_eq!(lone.core.damage(None), None);
+    assert!(lone.core.store().reader().alarms().is_empty());
+}
+
+#[test]
+fn leader_that_replaces_a_committed_entry_has_another_history() {
+    let mut lone = follower(b"a");
+    let append = Message::Append {
+        prev: id(3, 2),
+        entries: Vec::new(),
+        commit: LogIndex(2),
+    };
+    lone.hear_raft(lone.peers[0], 3, append);
+
+    assert_out(&lone);
+    let told = said(&mut lone, |it| matches!(it, PeerMessage::Compared { .. }));
+    assert_eq!(told, [PeerMessage::Compared { is_equal: false }]);
+}
+
+#[test]
+fn leader_that_confirms_a_read_below_the_commit_index_has_another_history() {
+    let mut lone = follower(b"a");
+    confirm(&mut lone, 1);
+    assert_out(&lone);
+}
+
+#[test]
+fn peer_that_reconnects_is_compared_again() {
+    let mut lone = follower(b"a");
+    let leader = lone.peers[0];
+    compare(&mut lone, 0, b"b");
+
+    lone.core.peer_connected(leader);
+    let commit = LogIndex(2);
+    lone.hear_raft(leader, 2, Message::Heartbeat { commit, round: 1 });
+    assert_eq!(lone.core.phase(), Phase::Joined);
+    assert!(!is_outvoted_by(&mut lone, 2));
 }
 
 #[test]
 fn state_comparison_uses_the_latest_digest_if_the_requested_one_is_gone() {
     let is_question = |sent: &PeerMessage| matches!(sent, PeerMessage::Compare { .. });
     let mut ahead = follower(b"a");
-    ahead.core.comparison = Comparison::new(false);
+    ahead.core.comparison = Comparison::default();
+    ahead.core.connected.clear();
     let index = LogIndex(1);
     let digest = 7;
     ahead.hear(ahead.peers[0], PeerMessage::Compare { index, digest });

@@ -1,6 +1,7 @@
 //! Tests the repair of sealed segments from other logs, and the discarding of the active segment.
 
 use super::harness::{DIR, Machine, filled, small};
+use crate::revision_log::frame;
 use crate::revision_log::{
     Compacted, Error, Location, MetaKind, Options, Origin, Replayable, Scrubbed, find_values,
     segment, verify,
@@ -123,6 +124,23 @@ fn n5_any_damaged_word_of_a_sealed_segment_is_found_and_repaired() {
         drop(machine);
         assert_eq!(verify(&disk, DIR, LogIndex(0)), [""; 0], "{byte}");
         assert_eq!(Machine::open(&disk).unwrap().index.plain(), intact.plain());
+    }
+}
+
+#[test]
+fn sealed_segment_opens_without_any_part_of_its_footer_after_the_first_header() {
+    let original = SimDisk::new(1);
+    let intact = filled(&original).index;
+    let path = segment::path(DIR, 2);
+    let bytes = original.bytes(&path);
+    let data_end = u64::from_le_bytes(bytes[bytes.len() - 104..][..8].try_into().unwrap());
+
+    for from in data_end as usize + frame::HEADER_BYTES..bytes.len() {
+        let disk = original.fork(2);
+        let mut zeroed = bytes.clone();
+        zeroed[from..].fill(0);
+        disk.overwrite(&path, zeroed);
+        assert_eq!(open(&disk).unwrap().index.plain(), intact.plain(), "{from}");
     }
 }
 

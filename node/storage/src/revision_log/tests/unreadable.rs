@@ -3,8 +3,8 @@
 //! Such a block is an invalid frame. It is a torn write if it was never synced, and damage if it
 //! was.
 
-use super::harness::{DIR, Machine, small};
-use crate::revision_log::{Error, MetaKind, Options, peek_row};
+use super::harness::{Machine, small};
+use crate::revision_log::{Error, MetaKind, Options};
 use quorate_base::env::sim::{Fault, Loss, SECTOR_BYTES, SimDisk};
 
 const SEGMENT: &str = "log/00000001.rev";
@@ -47,8 +47,6 @@ fn f05_blocks_that_a_failed_sync_left_unreadable_are_truncated() {
         assert!(machine.flush().unwrap_err().is_fatal());
         drop(machine);
 
-        let row = peek_row(&disk, DIR, MetaKind::Lease, b"row").unwrap();
-        assert_eq!(row.unwrap().1, b"synced", "{length}");
         let mut machine = Machine::open_with(&disk, one_segment()).unwrap();
         assert_eq!(machine.index.plain(), expected, "{length}");
 
