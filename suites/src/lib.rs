@@ -11,5 +11,6 @@ pub mod foreign;
 pub mod locks;
 pub mod outages;
 pub mod quickstart;
+pub mod rot;
 pub mod switch;
 pub mod upgrade;

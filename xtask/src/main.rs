@@ -28,7 +28,7 @@ mod tidy;
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
 use quorate_suites::{
-    bench, clients, compat, drills, foreign, locks, outages, quickstart, switch, upgrade,
+    bench, clients, compat, drills, foreign, locks, outages, quickstart, rot, switch, upgrade,
 };
 use quorate_support::{etcd, notices, releases};
 use std::path::PathBuf;
@@ -70,6 +70,8 @@ enum Command {
     },
     /// Runs seeded sequences of administrators' actions and accidents on real processes.
     Drills(drills::Options),
+    /// Flips random bits on every member of a cluster that has grown or has replaced members.
+    Rot(rot::Options),
     /// Lets twenty contenders take one lock through restarts, partitions and signals (needs Go).
     Locks(locks::Options),
     /// Switches real etcd clusters to Quorate under load and faults (needs Go).
@@ -205,6 +207,7 @@ fn main() -> ExitCode {
         Command::Tools => install_tools(),
         Command::Surface(options) => surface::run(&options),
         Command::Upgrade { from } => upgrade::run(from),
+        Command::Rot(options) => rot::run(&options),
         Command::Drills(options) => drills::run(&options),
         Command::Locks(options) => locks::run(&options),
         Command::Switch { parts } => switch::run(&parts),

@@ -127,6 +127,11 @@ const PARTS: &[Part] = &[
         commands: &["xtask drills --seed $SEED --seconds 1800"],
     },
     Part {
+        name: "rot",
+        about: "Flips bits on every member of 20 clusters whose membership has changed",
+        commands: &["xtask rot --seed $SEED --seeds 20"],
+    },
+    Part {
         name: "outages",
         about: "Compares clients on Quorate and on etcd under the faults of 100 new seeds",
         commands: &["xtask outages --seed $SEED --seeds 100 --jobs 3"],
