@@ -138,15 +138,16 @@ const CASES: &[(&str, Harm, Expected)] = &[
         },
         Refused(&["/wal", "term and vote", "add a new member"]),
     ),
+    // The revision log has every entry, and a later record names the last one.
     (
         "log damaged in its header",
         |dir| flip(dir, SEGMENT, 3),
-        Refused(HALTS),
+        Served,
     ),
     (
         "log damaged where it was synced",
         |dir| flip(dir, SEGMENT, 300),
-        Refused(HALTS),
+        Served,
     ),
     (
         "log cut short",
