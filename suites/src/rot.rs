@@ -129,26 +129,32 @@ impl Drill {
     }
 
     /// Repeats a membership command, which is rejected while connections are new.
-    fn insist(&self, command: &str) -> Result<()> {
-        let client = self.client(self.slots[self.slots.len().min(2) - 1]);
-        wait::until(command, TIMEOUT, || client.json(command).is_ok())
+    fn insist(&self, voter: usize, command: &str) -> Result<()> {
+        let client = self.client(voter);
+        let mut last = Ok(());
+
+        let waited = wait::until(command, TIMEOUT, || {
+            last = client.json(command).map(drop);
+            last.is_ok()
+        });
+        last.and(waited)
     }
 
     fn add(&mut self) -> Result<()> {
         let slot = self.slots[self.slots.len() - 1] + 1;
-        self.insist(&format!(
-            "member add --peer-urls={}",
-            self.cluster.peer_url(slot)
-        ))?;
+        self.insist(
+            self.slots[0],
+            &format!("member add --peer-urls={}", self.cluster.peer_url(slot)),
+        )?;
 
         self.slots.push(slot);
         self.spawn(slot)?;
-        self.insist(&format!("member promote m{slot}"))?;
+        self.insist(self.slots[0], &format!("member promote m{slot}"))?;
         self.cluster.wait_for(slot, TIMEOUT)
     }
 
     fn remove_oldest(&mut self) -> Result<()> {
-        self.insist(&format!("member remove m{}", self.slots[0]))?;
+        self.insist(self.slots[1], &format!("member remove m{}", self.slots[0]))?;
         self.cluster.kill(self.slots.remove(0));
         Ok(())
     }
