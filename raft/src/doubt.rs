@@ -37,7 +37,7 @@ impl Node {
     /// two members then have different histories, because some disks have gone back in time.
     pub fn contradicts_commit(&self, envelope: &Envelope) -> bool {
         let common = &self.common;
-        if envelope.term < common.term() || common.lacks_state() {
+        if envelope.term < common.term() || envelope.to != common.id() || common.lacks_state() {
             return false;
         }
 

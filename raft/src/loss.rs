@@ -38,8 +38,9 @@ impl Node {
         let Some(end) = common.log_end() else {
             return false;
         };
-        // A later leader may have replaced the entries that an earlier one has counted.
-        if envelope.term < common.term() {
+        // A later leader may have replaced the entries that an earlier one has counted. A message
+        // can also be for the member that this node was before it joined again.
+        if envelope.term < common.term() || envelope.to != common.id() {
             return false;
         }
 

@@ -49,13 +49,17 @@ impl Core {
     }
 
     /// Starts a dispute if `envelope` is from a leader that lacks an entry which is committed here.
-    pub(super) fn check_leaders_log(&mut self, envelope: &Envelope) {
+    /// Reminds any sender with another history of that, because a new connection makes it forget.
+    pub(super) fn check_senders_history(&mut self, envelope: &Envelope) {
         let peer = envelope.from.0;
-        if !self.differs_from(peer) && self.raft.contradicts_commit(envelope) {
+        if self.raft.contradicts_commit(envelope) {
             self.dispute(
                 peer,
                 "the peer leads without an entry that is committed here",
             );
+        }
+
+        if self.differs_from(peer) {
             self.send(peer, PeerMessage::Compared { is_equal: false });
         }
     }

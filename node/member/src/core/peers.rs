@@ -55,7 +55,7 @@ impl Core {
     fn raft_message(&mut self, envelope: Envelope) {
         let is_valid = self.filter.accepts(&self.raft, &envelope);
         if is_valid {
-            self.check_leaders_log(&envelope);
+            self.check_senders_history(&envelope);
         }
 
         let is_trusted = is_valid && !self.differs_from(envelope.from.0);

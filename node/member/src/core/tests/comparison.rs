@@ -4,7 +4,7 @@ use super::fixture::{TestCore, entry, put};
 use crate::core::comparison::Comparison;
 use crate::peer::{PeerMessage, ServingReport};
 use crate::types::{CatchUp, Phase};
-use quorate_raft::{EntryId, LogIndex, Message, Term};
+use quorate_raft::{EntryId, Envelope, LogIndex, MemberId, Message, Term};
 
 const fn id(term: u64, index: u64) -> EntryId {
     EntryId {
@@ -147,6 +147,45 @@ fn peer_that_reconnects_is_compared_again() {
     lone.hear_raft(leader, 2, Message::Heartbeat { commit, round: 1 });
     assert_eq!(lone.core.phase(), Phase::Joined);
     assert!(!is_outvoted_by(&mut lone, 2));
+}
+
+#[test]
+fn peer_with_another_history_is_reminded_whenever_it_sends_a_raft_message() {
+    let mut lone = follower(b"a");
+    let peer = lone.peers[1];
+    compare(&mut lone, 1, b"b");
+    lone.take_sent();
+
+    lone.hear_raft(peer, 2, Message::PreVoteResponse { granted: false });
+
+    let reminder = (peer, PeerMessage::Compared { is_equal: false });
+    assert!(lone.take_sent().contains(&reminder));
+}
+
+#[test]
+fn message_for_an_earlier_member_of_this_node_proves_nothing() {
+    let lone = follower(b"a");
+    let raft = &lone.core.raft;
+    let envelope = |to, message| Envelope {
+        from: MemberId(lone.peers[0]),
+        to,
+        term: Term(3),
+        message,
+    };
+    let count = Message::Counted { last: id(3, 9) };
+    let conflict = Message::Append {
+        prev: id(3, 2),
+        entries: Vec::new(),
+        commit: LogIndex(2),
+    };
+
+    for (to, is_proof) in [(raft.id(), true), (MemberId(99), false)] {
+        assert_eq!(raft.proves_loss(&envelope(to, count.clone())), is_proof);
+        assert_eq!(
+            raft.contradicts_commit(&envelope(to, conflict.clone())),
+            is_proof
+        );
+    }
 }
 
 #[test]
