@@ -166,23 +166,28 @@ impl Core {
         true
     }
 
-    /// Decides which of two members campaigns, when the other one requests a pre-vote.
+    /// Decides which of two members campaigns, when the other one requests a pre-vote. This also
+    /// applies without a failover, because two election timeouts can end together.
     pub(super) fn observe_rival(&mut self, envelope: &Envelope) {
-        let (Some(failover), Message::PreVote { last }) = (&mut self.failover, &envelope.message)
-        else {
+        let Message::PreVote { last } = envelope.message else {
             return;
         };
         let ours = self.raft.last();
         let now_us = self.time.us();
         let is_asking = self.raft.role() == RoleKind::PreCandidate;
-        if *last < ours {
-            mark!("failover: the candidate lacks entries");
-            failover.overtake(now_us);
-        } else if *last > ours || envelope.from < self.raft.id() || !is_asking {
+
+        if last < ours {
+            if let Some(failover) = &mut self.failover {
+                mark!("failover: the candidate lacks entries");
+                failover.overtake(now_us);
+            }
+        } else if last > ours || envelope.from < self.raft.id() || !is_asking {
             // If both candidates continued, each would vote for itself and split the vote.
             mark!("failover: yields to another candidate", is_asking);
             self.raft.withdraw(&mut self.out);
-            failover.postpone(now_us);
+            if let Some(failover) = &mut self.failover {
+                failover.postpone(now_us);
+            }
         }
     }
 

@@ -1,4 +1,5 @@
-//! Tests that a follower replaces a removed or dead leader without an election timeout.
+//! Tests that a follower replaces a removed or dead leader without an election timeout, and that
+//! two candidates do not split the vote.
 
 use super::fixture::TestCore;
 use crate::core::input::Input;
@@ -80,4 +81,37 @@ fn role_after_exchange(down: usize) -> RoleKind {
 fn follower_campaigns_after_a_snapshot_if_its_leader_died_meanwhile() {
     assert_eq!(role_after_exchange(0), RoleKind::PreCandidate);
     assert_eq!(role_after_exchange(1), RoleKind::Follower);
+}
+
+#[test]
+fn of_two_members_whose_timeouts_end_together_only_the_lower_id_campaigns() {
+    for rival in 0..2 {
+        let mut lone = TestCore::of(3, 1 << 20);
+        let rival = lone.peers[rival];
+        while lone.core.raft.role() == RoleKind::Follower {
+            lone.tick();
+        }
+
+        let last = lone.core.raft.last();
+        lone.hear_raft(rival, 2, Message::PreVote { last });
+        lone.hear_raft(rival, 2, Message::PreVoteResponse { granted: true });
+
+        let campaigns = lone.core.raft.role() == RoleKind::Candidate;
+        assert_eq!(campaigns, lone.core.id() < rival);
+    }
+}
+
+#[test]
+fn member_whose_timeout_has_ended_yields_to_a_longer_log() {
+    let mut lone = TestCore::of(3, 1 << 20);
+    let rival = lone.peers[0].max(lone.peers[1]);
+    while lone.core.raft.role() == RoleKind::Follower {
+        lone.tick();
+    }
+
+    let mut last = lone.core.raft.last();
+    last.index = last.index.next();
+    lone.hear_raft(rival, 2, Message::PreVote { last });
+
+    assert_eq!(lone.core.raft.role(), RoleKind::Follower);
 }
