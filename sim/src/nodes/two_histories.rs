@@ -23,7 +23,7 @@ const SETTLE_MS_MAX: u64 = 60_000;
 pub fn drill(world: &World) -> Result<(), Violation> {
     let tape = &mut Tape::new(world.random());
     let voters = Vec::from_iter(world.voters().into_iter().map(|(_, machine)| machine));
-    if voters.len() < 3 || voters.iter().any(|machine| machine.disk.faults_done() > 0) {
+    if voters.len() < 3 || voters.iter().any(|machine| machine.may_be_damaged()) {
         return Ok(());
     }
     let (quorum, rest) = voters.split_at(voters.len() / 2 + 1);
