@@ -124,7 +124,7 @@ fn restore_from_a_data_directory_replays_the_wal_or_warns_if_missing() {
     cluster.wait_ready(&[0]);
     run(
         &cluster,
-        &format!("quorate put b 2 {on_first}; quorate snapshot save flushed {on_first}"),
+        &format!("quorate put b second {on_first}; quorate snapshot save flushed {on_first}"),
     );
     (0..3).for_each(|slot| cluster.kill(slot));
     let restore = "rm -rf new; quorate snapshot restore m0 --data-dir new 2>&1";
@@ -138,6 +138,17 @@ fn restore_from_a_data_directory_replays_the_wal_or_warns_if_missing() {
     );
     assert!(repaired.contains("last revision in bad is 3"), "{repaired}");
     assert!(!repaired.contains("may be lost"), "{repaired}");
+
+    // Without the write-ahead log, the batches before the damage remain.
+    let damage = r#"rm -r bad; cp -a m0 bad; rm -r bad/wal; file=bad/history/00000001.rev
+        at=$(grep -abo second $file | cut -d: -f1)
+        printf X | dd of=$file bs=1 seek=$at conv=notrunc"#;
+    let kept = run(
+        &cluster,
+        &format!("{damage}; {}", restore.replace("m0", "bad")),
+    );
+    assert!(kept.contains("last revision in bad is 2"), "{kept}");
+    assert!(kept.contains("may be lost"), "{kept}");
 
     // Simulate copying a running member: the revision log's segments are older than its metadata.
     let replayed = run(&cluster, &format!("cp early/*.rev m0/history; {restore}"));

@@ -65,24 +65,24 @@ pub fn salvage(
     let plan = evidence.plan().map_err(|error| unusable(&error))?;
     let entries = plan.entries.ok().filter(|_| unread.is_none());
 
-    let (from, is_sealed) = match plan.source {
-        Source::Log(from, _) => (Some(from), false),
-        Source::Empty if entries.is_some() => (None, false),
-        Source::Sealed(_) => (Some(HISTORY_DIR.to_owned()), true),
-        Source::Empty | Source::Leader => (Some(HISTORY_DIR.to_owned()), false),
+    let from = match plan.source {
+        Source::Log(from, _) => Some(from),
+        Source::Empty if entries.is_some() => None,
+        Source::Sealed(_) | Source::Empty | Source::Leader => Some(HISTORY_DIR.to_owned()),
     };
     if let Some(from) = from.filter(|from| dir.join(from).is_dir()) {
         stopped.copy(&from, &*to.disk, to.dir, progress)?;
     }
 
     let is_cut_short = plan.state_damage.is_some();
-    let mut store = open_copy(to, options, is_sealed && entries.is_some())?;
+    let mut store = open_copy(to, options)?;
     verify(&store, &stopped, &wal)?;
     let (entries, loss) = match entries {
         Some(entries) => (entries, None),
         None => what_is_left(&log, store.applied()),
     };
-    for entry in &entries {
+    let applied = store.applied().index;
+    for entry in entries.iter().filter(|entry| entry.id.index > applied) {
         store.replay(entry)?;
     }
     if store.applied().index.0 == 0 {
@@ -126,8 +126,8 @@ fn check_wal_dir(dir: &Path, wal_dir: Option<&Path>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Opens the copy. Unless the WAL rebuilds a damaged active segment, keeps what is left of that.
-fn open_copy(to: &Destination, options: Options, is_rebuilt: bool) -> Result<Store, Error> {
+/// Opens the copy. Of a damaged active segment, it keeps the batches before the damage.
+fn open_copy(to: &Destination, options: Options) -> Result<Store, Error> {
     let open = || Store::open(Arc::clone(&to.disk), to.dir, options);
     let error = match open() {
         Err(Fatal::Log(error)) if error.is_damage() => error,
@@ -136,7 +136,8 @@ fn open_copy(to: &Destination, options: Options, is_rebuilt: bool) -> Result<Sto
 
     forget_watermark(&*to.disk, to.dir)?;
     let sealed = Replayable::find(&*to.disk, to.dir).filter(|log| log.repairs(&error));
-    if let Some(log) = sealed.filter(|_| is_rebuilt || open().is_err()) {
+    if let Some(log) = sealed {
+        let log = log.with_intact_batches(&*to.disk);
         log.discard_active(&*to.disk, options.identity, None)?;
     }
 

@@ -54,7 +54,10 @@ impl Core {
         Some(match self.raft.leader() {
             Some(_) => what,
             None if self.raft.lacks_state() => {
-                format!("{what}. Start all members. If no leader is elected then, restore a backup")
+                format!(
+                    "{what}. Start all members. If no leader is elected then, recover the cluster \
+                     from an intact member, or restore a backup"
+                )
             }
             None => format!(
                 "{what}. Start all members. If no leader is elected then, recover the cluster from \

@@ -31,7 +31,7 @@ impl Replay {
     /// Returns `None` unless the WAL has every entry from the last sealed segment up to `last`.
     pub fn read(disk: &dyn Disk, directory_id: [u8; 16], last: EntryId) -> Option<Self> {
         let log = Replayable::find(disk, HISTORY_DIR)?;
-        let entries = entries_between(remnants(disk, WAL_DIR, directory_id), log.sealed, last)?;
+        let entries = entries_between(remnants(disk, WAL_DIR, directory_id), log.applied, last)?;
         Some(Self { log, entries })
     }
 

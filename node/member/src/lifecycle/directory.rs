@@ -179,15 +179,18 @@ impl Directory {
                 replace_history(&**disk, &dir)?;
             }
             Source::Sealed(sealed) => {
+                let applied = sealed.applied;
                 sealed.discard_active(&**disk, options.identity, Some(DISCARDED_PREFIX))?;
                 // The sealed segments have not been checked against this member yet.
                 let plan = self.plan(disk, options, log)?;
                 return match (plan.source, plan.state_damage) {
-                    (Source::Log(_, state), None) => Ok(kv::Store::recover(*state)?),
+                    (Source::Log(_, state), None) if plan.applied == applied => {
+                        Ok(kv::Store::recover(*state)?)
+                    }
                     (_, damage) => Err(LifecycleError::Failed(format!(
                         "cannot rebuild the revision log ({}); restart the member to examine it \
                          again",
-                        damage.unwrap_or_default()
+                        damage.unwrap_or_else(|| format!("it lacks entry {applied}"))
                     ))),
                 };
             }

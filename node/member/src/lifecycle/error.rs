@@ -39,7 +39,8 @@ pub enum LifecycleError {
     #[error(
         "the revision log is damaged ({damage}), and this member is the only voter, so it cannot \
          fetch a copy. The write-ahead log no longer has the entries to rebuild it. The revision \
-         log was not changed. Restore a backup into an empty data directory"
+         log was not changed. Run `quorate snapshot restore` with a backup as its source. Without \
+         one, it can save what is left in this directory"
     )]
     SingleVoterWithoutState {
         /// A description of the damage to the revision log.

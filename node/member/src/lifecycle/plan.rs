@@ -49,7 +49,7 @@ pub struct Plan {
 pub enum Source {
     /// The revision log in this directory. Unless that is [`HISTORY_DIR`], a repair has left it.
     Log(String, Box<kv::Examined>),
-    /// The sealed segments. The write-ahead log rebuilds the active one.
+    /// The sealed segments. The write-ahead log rebuilds the active one, or its damaged part.
     Sealed(Box<Replayable>),
     /// The write-ahead log alone, which has every entry.
     Empty,
@@ -76,7 +76,7 @@ impl Evidence<'_> {
         let (source, state_damage) = self.find_state()?;
         let (applied, state) = match &source {
             Source::Log(_, state) => (state.found.mark.applied, Some(&**state)),
-            Source::Sealed(sealed) => (sealed.sealed, None),
+            Source::Sealed(sealed) => (sealed.applied, None),
             Source::Empty | Source::Leader => (EntryId::default(), None),
         };
 
@@ -133,7 +133,8 @@ impl Evidence<'_> {
         if let Unusable::Damaged(error) = &current
             && let Some(log) = Replayable::find(&**self.disk, HISTORY_DIR)
             && log.repairs(error)
-            && start.continues(log.sealed.index)
+            && let log = self.with_needed_batches(log)
+            && start.continues(log.applied.index)
         {
             return Ok((Source::Sealed(Box::new(log)), Some(current.describe())));
         }
@@ -143,6 +144,18 @@ impl Evidence<'_> {
             LogStart::After(_) | LogStart::Unknown(_) => Source::Leader,
         };
         Ok((source, Some(damage.join("; "))))
+    }
+
+    /// Keeps the intact batches of a damaged active segment, if no entry is missing with them but
+    /// one is without them. They are not always kept, because copying them needs disk space.
+    fn with_needed_batches(&self, sealed: Replayable) -> Replayable {
+        let is_complete = |log: &Replayable| self.log.all_after(log.applied).is_some();
+        if is_complete(&sealed) {
+            return sealed;
+        }
+
+        let longer = sealed.clone().with_intact_batches(&**self.disk);
+        if is_complete(&longer) { longer } else { sealed }
     }
 
     /// Returns the revision log in `dir` if the write-ahead log continues it.

@@ -23,7 +23,9 @@ use crate::types::{AdminError, MemberStatus, Recover, RequestError};
 use quorate_raft::EntryId;
 use quorate_storage::{Identity, Recovered};
 
-const REMEDY: &str = "recover from another member, or restore a backup";
+const REMEDY: &str = "recover from another member, or run `quorate snapshot restore` with a backup or this \
+    directory as its source";
+const UNCHANGED: &str = ". Nothing was changed";
 
 impl Lifecycle {
     /// Waits until `Recover` or `Join` admits the fenced directory to the new epoch.
@@ -97,8 +99,10 @@ impl Lifecycle {
     /// Checks that this directory can start the epoch alone. It leaves the log open, and changes
     /// nothing but the torn ends of the logs.
     pub(super) fn check_recovery(&mut self, recover: Recover) -> Result<(), AdminError> {
-        let invalid =
-            |text: String| Err(AdminError::Invalid(format!("{text}. Nothing was changed")));
+        let invalid = |text: String| {
+            let text = text.trim_end_matches(UNCHANGED);
+            Err(AdminError::Invalid(format!("{text}{UNCHANGED}")))
+        };
         let Some(identity) = self.dir.identity() else {
             return Err(RequestError::Unjoined.into());
         };
@@ -125,7 +129,10 @@ impl Lifecycle {
             return self.end_to_recover(identity, log).map(drop);
         }
 
-        let failed = |error: LifecycleError| format!("{error}: {REMEDY}");
+        let failed = |error: LifecycleError| match error.is_refusal() {
+            true => error.to_string(),
+            false => format!("{error}: {REMEDY}"),
+        };
         let directory = self.directory(*identity);
         let log = self.take_log(&directory).map_err(failed)?;
         self.end_to_recover(identity, log.recovered())?;

@@ -45,6 +45,13 @@ fn flip(path: &Path, at: usize) {
     fs::write(path, bytes).unwrap();
 }
 
+/// Flips a bit in the first occurrence of `key`.
+fn flip_key(path: &Path, key: &str) {
+    let bytes = fs::read(path).unwrap();
+    let at = bytes.windows(key.len()).position(|it| it == key.as_bytes());
+    flip(path, at.unwrap());
+}
+
 /// Kinds of damage that lose entries which were synced and acknowledged.
 const LOG_DAMAGE: &[(&str, Harm)] = &[
     ("a flipped bit", |dir| flip(&newest(dir), 4096 + 300)),
@@ -270,9 +277,14 @@ fn n6_a_single_voter_with_a_damaged_log_halts_and_touches_nothing() {
 
 #[test]
 fn sole_voter_with_every_record_starts_and_can_begin_an_epoch() {
-    let harms = [LOG_DAMAGE[0], LOG_DAMAGE[1], HISTORY_DAMAGE[1]];
+    let in_both: (&str, Harm) = ("an early entry and a late record", |dir| {
+        flip_key(&newest(dir), "early");
+        flip_key(&history(dir), "many-49");
+    });
+    let harms = [LOG_DAMAGE[0], LOG_DAMAGE[1], HISTORY_DAMAGE[1], in_both];
     for ((what, harm), is_recovery) in harms.into_iter().flat_map(|it| [(it, false), (it, true)]) {
         let mut cluster = TestCluster::bootstrapped();
+        cluster.put(0, "early", "x");
         cluster.put_many(0, 50);
         let cluster_uuid = cluster.handle(0).status().cluster_uuid.unwrap();
         cluster.stop(0);
@@ -295,8 +307,10 @@ fn sole_voter_with_every_record_starts_and_can_begin_an_epoch() {
         }
 
         cluster.await_whole(0);
-        let value = cluster.current_value(0, "many-49");
-        assert_eq!(value.as_deref(), Some("x"), "{what}");
+        for key in ["early", "many-49"] {
+            let value = cluster.current_value(0, key);
+            assert_eq!(value.as_deref(), Some("x"), "{what}: {key}");
+        }
     }
 }
 
@@ -313,9 +327,7 @@ fn n5_members_repair_each_other_although_the_damage_hides_their_addition() {
         let dir = cluster.dir(slot);
         let key = format!("many-1{slot}");
         for file in [segments(&dir).remove(0), history(&dir)] {
-            let bytes = fs::read(&file).unwrap();
-            let at = bytes.windows(key.len()).position(|it| it == key.as_bytes());
-            flip(&file, at.unwrap());
+            flip_key(&file, &key);
         }
     }
 

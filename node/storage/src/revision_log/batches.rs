@@ -40,20 +40,43 @@ pub(super) struct WholeTail {
     pub torn_at: Option<u64>,
 }
 
-/// Finds the last complete batch of an unsealed segment. Fails if synced data is damaged. The first
-/// `proved` bytes are known to be synced, and later batch markers or a footer can prove more.
-pub(super) fn examine_tail(
-    segment: &Opened<'_>,
-    len: u64,
-    mut proved: u64,
-) -> Result<WholeTail, Error> {
-    let mut tail = WholeTail {
+impl WholeTail {
+    const EMPTY: Self = Self {
         mark: None,
         end: HEADER_BYTES,
         records: 0,
         marks: 0,
         torn_at: None,
     };
+}
+
+/// Finds the last complete batch of an unsealed segment. Fails if synced data is damaged. The first
+/// `proved` bytes are known to be synced, and later batch markers or a footer can prove more.
+pub(super) fn examine_tail(
+    segment: &Opened<'_>,
+    len: u64,
+    proved: u64,
+) -> Result<WholeTail, Error> {
+    let mut tail = WholeTail::EMPTY;
+    read_batches(segment, len, proved, &mut tail)?;
+    Ok(tail)
+}
+
+/// Finds the last complete batch before any damage in an unsealed segment.
+pub(super) fn intact_batches(segment: &Opened<'_>, len: u64) -> WholeTail {
+    let mut tail = WholeTail::EMPTY;
+    // An error concerns only what follows the batches in `tail`.
+    _ = read_batches(segment, len, 0, &mut tail);
+    tail
+}
+
+/// Adds each complete batch to `tail`, and then checks that no synced data follows.
+fn read_batches(
+    segment: &Opened<'_>,
+    len: u64,
+    mut proved: u64,
+    tail: &mut WholeTail,
+) -> Result<(), Error> {
     let mut batch = Batch::default();
     let mut scanner = segment.scan_unsynced(HEADER_BYTES, len);
     let bad = loop {
@@ -95,7 +118,7 @@ pub(super) fn examine_tail(
         let what = bad.unwrap_or("previously written data is missing");
         return Err(segment.corrupt(position, what));
     }
-    Ok(tail)
+    Ok(())
 }
 
 /// Scans past an invalid frame (W3), and returns the offset that later batch markers and footers

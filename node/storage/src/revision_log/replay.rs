@@ -4,22 +4,34 @@
 //! compactor therefore seals the active segment before it drops a record that this segment has
 //! superseded. A flag in the manifest says whether that has held. Earlier versions clear the flag
 //! whenever they write the manifest.
+//!
+//! If the WAL is damaged too, the batches before the damage can be kept, so that fewer entries are
+//! needed.
 
+use super::batches::intact_batches;
 use super::manifest::{Listed, Manifest};
 use super::record::AppliedMark;
 use super::recover;
+use super::scan::Opened;
+use super::segment::HEADER_BYTES;
 use super::shared::Shared;
-use super::{RevisionLog, segment};
+use super::{RevisionLog, forget_watermark, segment};
 use crate::error::Error;
 use crate::space::is_short;
-use quorate_base::env::Disk;
+use quorate_base::env::{Disk, File, OpenMode, read_full};
 use quorate_raft::{EntryId, LogIndex, mark};
+use std::io::ErrorKind;
 use std::sync::atomic::Ordering;
 
+const COPY_BYTES: usize = 1 << 20;
+
 /// A log whose sealed segments are the complete state at an entry.
+#[derive(Clone)]
 pub struct Replayable {
-    /// The last entry that the sealed segments contain.
-    pub sealed: EntryId,
+    /// The last entry that the log contains after [`Replayable::discard_active`].
+    pub applied: EntryId,
+    /// The end of the active segment's batches that are kept, if any are.
+    kept_end: Option<u64>,
     dir: String,
     manifest: Manifest,
 }
@@ -40,7 +52,8 @@ impl Replayable {
                 .map_or(AppliedMark::default(), |installed| installed.mark),
         };
         manifest.is_replayable.then(|| Self {
-            sealed: mark.applied,
+            applied: mark.applied,
+            kept_end: None,
             dir: dir.to_owned(),
             manifest,
         })
@@ -52,8 +65,29 @@ impl Replayable {
         matches!(error, Error::Corrupt { path, .. } | Error::Read { path, .. } if *path == active)
     }
 
-    /// Durably replaces the active segment of the closed log with an empty one. With a `prefix`,
-    /// the old file is kept in the root of `disk`, under a name that starts with it.
+    /// Returns the same log, but keeps the batches of the active segment that precede its damage.
+    #[must_use]
+    pub fn with_intact_batches(self, disk: &dyn Disk) -> Self {
+        let Listed { id, nonce, .. } = *self.manifest.active();
+        let path = segment::path(&self.dir, id);
+        let read = |file: Box<dyn File>| {
+            let tail = intact_batches(&Opened::new(&*file, &path, id, nonce), file.len().ok()?);
+            Some((tail.mark?.applied, tail.end))
+        };
+
+        match disk.open(&path, OpenMode::ReadOnly).ok().and_then(read) {
+            Some((applied, end)) => Self {
+                applied,
+                kept_end: Some(end),
+                ..self
+            },
+            None => self,
+        }
+    }
+
+    /// Durably replaces the active segment of the closed log with one that has only the kept
+    /// batches. With a `prefix`, the old file is kept in the root of `disk`, under a name that
+    /// starts with it.
     pub fn discard_active(
         mut self,
         disk: &dyn Disk,
@@ -73,9 +107,21 @@ impl Replayable {
             }
             disk.sync_dir("").map_err(Error::write("sync", &kept))?;
         }
+
         let id = self.manifest.next_segment;
-        let nonce = segment::nonce(identity, id);
-        segment::create(disk, &segment::path(dir, id), id, nonce)?;
+        let new_path = segment::path(dir, id);
+        // The checksums of the kept batches depend on the nonce.
+        let nonce = match self.kept_end {
+            Some(_) => old.nonce,
+            None => segment::nonce(identity, id),
+        };
+        let file = segment::create(disk, &new_path, id, nonce)?;
+        if let Some(end) = self.kept_end {
+            mark!("history: the batches before the damage are kept");
+            copy_batches(disk, &path, end, &*file, &new_path)?;
+            forget_watermark(disk, dir)?;
+        }
+
         disk.sync_dir(dir).map_err(Error::write("sync", dir))?;
         self.manifest.update(disk, dir, |manifest| {
             manifest.next_segment = id + 1;
@@ -88,6 +134,31 @@ impl Replayable {
             });
         })
     }
+}
+
+/// Durably copies the frames before `end` from the segment at `from` to the same offsets in `to`.
+fn copy_batches(
+    disk: &dyn Disk,
+    from: &str,
+    end: u64,
+    to: &dyn File,
+    to_path: &str,
+) -> Result<(), Error> {
+    let source = disk.open(from, OpenMode::ReadOnly);
+    let source = source.map_err(Error::read(from))?;
+
+    let mut buffer = vec![0; COPY_BYTES];
+    for offset in (HEADER_BYTES..end).step_by(COPY_BYTES) {
+        let count = usize::try_from(end - offset).map_or(COPY_BYTES, |it| it.min(COPY_BYTES));
+        let bytes = &mut buffer[..count];
+        if read_full(&*source, bytes, offset).map_err(Error::read(from))? < count {
+            return Err(Error::read(from)(ErrorKind::UnexpectedEof.into()));
+        }
+        to.write_all_at(bytes, offset)
+            .map_err(Error::write("write", to_path))?;
+    }
+
+    to.sync_all().map_err(Error::write("sync", to_path))
 }
 
 impl RevisionLog {

@@ -38,8 +38,8 @@ fn name(dir: &str) -> String {
     format!("{dir}/WATERMARK")
 }
 
-/// Removes the watermark from a copy of a log. If the log was written during the copy, the
-/// watermark can be newer than the segments.
+/// Removes the watermark from a log whose active segment is known to be shorter, such as a copy of
+/// a log that was being written.
 pub fn forget_watermark(disk: &dyn Disk, dir: &str) -> Result<(), Error> {
     for file in disk.list(dir).map_err(Error::read(dir))? {
         let path = format!("{dir}/{file}");

@@ -224,13 +224,43 @@ fn sealed_segments_are_a_complete_state_after_every_rewrite() {
         states.resize(machine.applied as usize + 1, machine.index.plain());
         let copy = disk.fork(2);
         let log = Replayable::find(&copy, DIR).unwrap();
-        let sealed = log.sealed.index;
+        let sealed = log.applied.index;
         assert_eq!(sealed, machine.log.sealed());
         log.discard_active(&copy, 8, Some("kept.")).unwrap();
         let earlier = open(&copy).unwrap();
         assert_eq!(earlier.applied, sealed.0);
         assert_eq!(earlier.index.plain(), states[sealed.0 as usize], "{round}");
         assert!(copy.files().iter().any(|it| it.starts_with("kept.")));
+    }
+}
+
+#[test]
+fn batches_before_the_damage_in_the_active_segment_can_be_kept() {
+    for damaged in 0..3 {
+        let disk = SimDisk::new(1);
+        let options = Options {
+            segment_bytes: 4096,
+            ..repairing()
+        };
+        let (mut machine, _) = Machine::open_damaged(&disk, options).unwrap();
+        let mut states = vec![machine.index.plain()];
+        let values = ["a", "b", "c"].map(|key| {
+            let at = machine.put(key, &[7; 20]);
+            machine.mark();
+            machine.flush().unwrap();
+            states.push(machine.index.plain());
+            at
+        });
+        drop(machine);
+        flip(&disk, values[damaged], 30);
+
+        let log = Replayable::find(&disk, DIR).unwrap();
+        let log = log.with_intact_batches(&disk);
+        assert_eq!(log.applied.index.0, damaged as u64);
+        log.discard_active(&disk, 8, Some("kept.")).unwrap();
+
+        assert_eq!(open(&disk).unwrap().index.plain(), states[damaged]);
+        assert!(disk.files().iter().any(|it| it.starts_with("kept.")));
     }
 }
 
