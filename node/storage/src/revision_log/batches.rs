@@ -66,7 +66,7 @@ pub(super) fn examine_tail(
 pub(super) fn intact_batches(segment: &Opened<'_>, len: u64) -> WholeTail {
     let mut tail = WholeTail::EMPTY;
     // An error concerns only what follows the batches in `tail`.
-    _ = read_batches(segment, len, 0, &mut tail);
+    _ = read_batches(segment, len.max(HEADER_BYTES), 0, &mut tail);
     tail
 }
 

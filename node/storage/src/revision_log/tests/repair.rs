@@ -7,6 +7,7 @@ use crate::revision_log::{
     segment, verify,
 };
 use quorate_base::env::sim::SimDisk;
+use quorate_base::env::{Disk, OpenMode};
 use quorate_raft::LogIndex;
 
 fn repairing() -> Options {
@@ -262,6 +263,17 @@ fn batches_before_the_damage_in_the_active_segment_can_be_kept() {
         assert_eq!(open(&disk).unwrap().index.plain(), states[damaged]);
         assert!(disk.files().iter().any(|it| it.starts_with("kept.")));
     }
+}
+
+#[test]
+fn active_segment_without_a_header_has_no_batches_to_keep() {
+    let disk = SimDisk::new(1);
+    drop(open(&disk).unwrap());
+    let file = disk.open(&segment::path(DIR, 1), OpenMode::Existing);
+    file.unwrap().set_len(3).unwrap();
+
+    let log = Replayable::find(&disk, DIR).unwrap();
+    assert_eq!(log.with_intact_batches(&disk).applied.index, LogIndex(0));
 }
 
 #[test]
