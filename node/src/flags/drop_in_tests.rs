@@ -77,6 +77,34 @@ fn quorate_only_flags_can_be_set_by_etcd_environment_variables() {
 }
 
 #[test]
+fn config_file_names_each_flag_and_variable_that_it_overrides() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "name: a").unwrap();
+    let path = file.path().to_str().unwrap();
+    let overridden = |line: &str, env: &[(&str, &str)]| {
+        let (config, warnings) = started(line, env);
+        assert_eq!(config.name, "a");
+        warnings.into_iter().find(|it| it.contains("--config-file"))
+    };
+
+    let line = format!("--config-file={path} --backup-url=s3://secret --force-new-cluster");
+    let env = [
+        ("ETCD_NAME", "secret"),
+        ("ETCD_DATA_DIR", ""),
+        ("HOME", "/"),
+    ];
+    let warning = overridden(&line, &env).unwrap();
+    let names = ": --backup-url, --force-new-cluster, ETCD_NAME.";
+    assert!(
+        warning.contains(names) && !warning.contains("secret"),
+        "{warning}"
+    );
+
+    assert_eq!(overridden(&format!("--config-file={path}"), &[]), None);
+    assert_eq!(overridden("", &[("ETCD_CONFIG_FILE", path)]), None);
+}
+
+#[test]
 fn config_file_accepts_nested_keys_and_keys_that_etcd_ignores() {
     let yaml = "name: a\nname: b\nproxy: off\nsocket-options: {reuse-port: true}\nlog-output: x\n\
                 discovery-config: {dial-timeout: 0}\nquota-backend-bytes: 8.589934592e+09\n\

@@ -10,6 +10,15 @@ use std::collections::BTreeMap;
 /// Variables of etcd that are not flags.
 const NOT_FLAGS: [&str; 2] = ["ETCD_VERSION", "ETCD_UNSUPPORTED_ARCH"];
 
+/// Returns the names of the `ETCD_*` variables that have a value.
+pub(super) fn names(env: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
+    let given = env
+        .iter()
+        .filter(|(_, value)| !value.trim_end_matches('\r').is_empty());
+    let names = given.map(|(name, _)| name.as_str());
+    names.filter(|name| name.starts_with("ETCD_") && !NOT_FLAGS.contains(name))
+}
+
 /// Adds the `ETCD_*` variables to the flags in `raw`. One warning lists all ignored variables.
 pub(super) fn read(
     called_as: CalledAs,

@@ -2,6 +2,7 @@
 
 use super::CalledAs;
 use super::common_names::{COMMON_NAMES, set_where_possible};
+use super::environment;
 use super::error::UsageError;
 use super::read::{Raw, nearest};
 use super::table::{Flag, Kind, Mark, lookup};
@@ -27,6 +28,23 @@ pub(super) fn read(called_as: CalledAs, path: &str) -> Result<Raw, UsageError> {
     }
     let text = text::decode(&bytes).map_err(|why| rejected(why.to_string()))?;
     parse(called_as, &text).map_err(rejected)
+}
+
+/// Returns a warning that names each flag in `given` and each variable that a file overrides. It
+/// shows no values, because they can be secrets.
+pub(super) fn overridden(given: &Raw, env: &BTreeMap<String, String>) -> Option<String> {
+    let flags = given.names().filter(|name| *name != "config-file");
+    let variables = environment::names(env).filter(|name| *name != "ETCD_CONFIG_FILE");
+    let mut names = Vec::from_iter(flags.map(|name| format!("--{name}")));
+    names.extend(variables.map(str::to_owned));
+
+    (!names.is_empty()).then(|| {
+        format!(
+            "these flags and variables are ignored, because --config-file overrides them: {}. Set \
+             them as keys in the file",
+            names.join(", ")
+        )
+    })
 }
 
 fn parse(called_as: CalledAs, text: &str) -> Result<Raw, String> {

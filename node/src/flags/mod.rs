@@ -191,7 +191,9 @@ pub fn parse_options(
         ("", "") => environment::read(called_as, env, &mut raw)?,
         ("", path) | (path, _) => {
             build::refuse_if_managed(&raw, "config-file")?;
+            let overridden = file::overridden(&raw, env);
             raw = file::read(called_as, path)?;
+            raw.warnings.extend(overridden);
         }
     }
     read::check_served(&mut raw)?;

@@ -43,6 +43,11 @@ impl Raw {
         self.values.contains_key(name)
     }
 
+    /// Returns the flags that the user gave.
+    pub(super) fn names(&self) -> impl Iterator<Item = &'static str> {
+        self.values.keys().copied()
+    }
+
     pub(super) fn set(&mut self, name: &'static str, value: &str) {
         if value.is_empty() && !MAY_BE_EMPTY.contains(&name) {
             return self.unset(name);
