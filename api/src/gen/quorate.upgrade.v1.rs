@@ -27,6 +27,38 @@ pub struct VersionsResponse {
     /// Describes a certificate or CA of that member that has expired or soon will. Empty if there is none.
     #[prost(string, tag = "8")]
     pub certificate_warning: ::prost::alloc::string::String,
+    /// The verdict on the cluster's health. Versions before 0.4.0 send none.
+    #[prost(message, optional, tag = "9")]
+    pub health: ::core::option::Option<ClusterHealth>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClusterHealth {
+    /// "healthy", "degraded", "no-space", "unavailable" or "unknown".
+    #[prost(string, tag = "1")]
+    pub verdict: ::prost::alloc::string::String,
+    /// The verdict and its reasons, in a few sentences.
+    #[prost(string, tag = "2")]
+    pub summary: ::prost::alloc::string::String,
+    /// How many more voters can fail. Absent unless the cluster is known to serve.
+    #[prost(uint64, optional, tag = "3")]
+    pub failures_tolerated: ::core::option::Option<u64>,
+    /// The members that do not work as they should.
+    #[prost(message, repeated, tag = "4")]
+    pub faults: ::prost::alloc::vec::Vec<MemberFault>,
+    /// "off", "ok", "failing" or "unknown".
+    #[prost(string, tag = "5")]
+    pub backup: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberFault {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The member's name, or its hexadecimal ID if it has never started.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// What is wrong, such as "unreachable" or "behind".
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberVersion {

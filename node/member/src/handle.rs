@@ -7,7 +7,7 @@ use crate::cluster_clock::Reading;
 use crate::core::input::{AdminCall, AdminReply, Input};
 use crate::driver::event::Event;
 use crate::driver::inbox::{INBOX_REQUESTS_MAX, Refused, Urgency};
-use crate::driver::shared::{BackupReporter, Shared};
+use crate::driver::shared::{Reporter, Shared};
 use crate::driver::volume::Volume;
 use crate::ids::added_member_id;
 use crate::peer::{LeaseQuestion, MemberChange, MemberRequest};
@@ -238,8 +238,20 @@ impl Handle {
         self.submit(request.counter, command, None).await.map(drop)
     }
 
+    /// Sets the function whose result this member sends to its peers with each ping.
+    pub fn set_health_reporter(&self, reporter: Reporter) {
+        self.shared.health_reports.lock().own = Some(reporter);
+    }
+
+    /// Returns the last health report from a peer, with its age in ms.
+    pub fn last_health_report(&self, peer: u64) -> Option<(u64, Arc<[u8]>)> {
+        let reports = self.shared.health_reports.lock();
+        let (at_ms, report) = reports.heard.get(&peer)?;
+        Some((self.shared.now_ms() - at_ms, Arc::clone(report)))
+    }
+
     /// Sets the function whose result this member sends to its followers while it leads.
-    pub fn set_backup_reporter(&self, reporter: BackupReporter) {
+    pub fn set_backup_reporter(&self, reporter: Reporter) {
         self.shared.backup_reports.lock().own = Some(reporter);
     }
 

@@ -64,5 +64,5 @@ pub use quorate_kv::Member;
 pub use serving::{Clients, Serving};
 pub use types::{
     AdminError, Bootstrap, CatchUp, Damage, Handover, Join, MemberStatus, MembershipView, Origin,
-    Phase, Recover, RequestError, Resources, Role, Versions,
+    PeerView, Phase, Recover, RequestError, Resources, Role, Versions,
 };

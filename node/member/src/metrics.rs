@@ -119,6 +119,12 @@ families! {
             "The cluster's feature level, as known to this member.";
         pub serving: gauge_vec "quorate_serving_state" ["state"]
             "1 for this member's current serving state, and 0 for the other states.";
+        pub cluster_health: gauge_vec "quorate_cluster_health" ["verdict"]
+            "1 for the current verdict on the cluster's health, and 0 for the other verdicts.";
+        pub failures_tolerated: gauge "quorate_cluster_failures_tolerated"
+            "How many more voters can fail. Absent unless the cluster is known to serve.";
+        pub member_fault: gauge_vec "quorate_cluster_member_fault" ["member", "reason"]
+            "1 for each member that the verdict names, by its name and the reason.";
         pub has_leader: gauge "etcd_server_has_leader"
             "1 while a leader is known.";
         pub is_leader: gauge "etcd_server_is_leader"

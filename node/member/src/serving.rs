@@ -3,6 +3,7 @@
 //! `core/serving.rs` computes it. Probes, the status and the client port only read it.
 
 use crate::types::{MemberStatus, Phase};
+use quorate_base::codec::codec;
 
 /// Whether a member can serve clients, and if not, why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,5 +95,19 @@ impl MemberStatus {
 
     pub(crate) fn serving_and_clients(&self) -> (Serving, Clients) {
         (self.serving, self.clients())
+    }
+}
+
+codec! {
+    enum Serving {
+        1 = Serving,
+        2 = Starting,
+        3 = Behind,
+        4 = NoQuorum,
+        5 = Stalled,
+        6 = DiskStalled,
+        7 = CutOff,
+        8 = Leaving,
+        9 = Out,
     }
 }

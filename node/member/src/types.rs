@@ -268,15 +268,18 @@ impl Role {
 /// This node's view of one peer. Only the leader knows its progress and last contact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerView {
+    /// The peer's member ID.
     pub id: u64,
     /// The last index known to be durable on the peer, or `None` if this node is not the leader.
     pub matched: Option<u64>,
     /// The time since the peer last responded. `None` if it never has, or this node is not the
     /// leader.
     pub last_contact: Option<Duration>,
+    /// Whether the leader is sending the peer a snapshot.
     pub snapshotting: bool,
     /// Whether the peer is refetching lost data and cannot vote. Only the leader knows this.
     pub repairing: bool,
+    /// Whether this member has a connection to the peer.
     pub connected: bool,
 }
 

@@ -12,6 +12,7 @@ use super::reserve::Ledger;
 use super::response::{Lists, PIECE_BYTES};
 use super::samples::Points;
 use super::timers::Timers;
+use super::verdict::Pings;
 use super::watch::hub::Hub;
 use super::write_window::WriteWindow;
 use crate::backup::Backups;
@@ -152,6 +153,7 @@ pub struct Service {
     pub(super) timers: Timers,
     pub(super) load: Load,
     pub(super) points: Mutex<Points>,
+    pub(super) pings: Mutex<Pings>,
     /// Serializes metrics scrapes, each of which sets the gauges and then renders them.
     pub(super) rendering: Mutex<()>,
     pub(super) briefing: Mutex<Option<Briefing>>,
@@ -184,7 +186,7 @@ impl Service {
         settings: Arc<Settings>,
     ) -> Arc<Self> {
         let requests = &metrics.server.client_requests;
-        Arc::new(Self {
+        let service = Arc::new(Self {
             admission: Admission::new(&config, &clock, &metrics.server.evictions),
             rng: Mutex::new(rng),
             logins: Mutex::default(),
@@ -195,6 +197,7 @@ impl Service {
             follows_departures: AtomicBool::new(false),
             briefing: Mutex::default(),
             points: Mutex::default(),
+            pings: Mutex::default(),
             rendering: Mutex::default(),
             is_start_slow: AtomicBool::new(false),
             copies: Copies::default(),
@@ -213,7 +216,10 @@ impl Service {
             clock,
             metrics,
             settings,
-        })
+        });
+
+        service.start_reporting();
+        service
     }
 
     /// Creates a client that acts as `caller` and has a separate share of the memory budgets.

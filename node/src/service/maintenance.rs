@@ -7,6 +7,7 @@ use super::permissions::Request;
 use super::serving;
 use super::space::MemoryUse;
 use super::space::Shortage;
+use super::verdict::Verdict;
 use crate::config::QUOTA_BYTES_DEFAULT;
 use quorate_base::env::Space;
 use quorate_base::feature_level::FeatureLevel;
@@ -17,6 +18,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub struct Standing {
     pub member: Arc<MemberStatus>,
+    pub verdict: Verdict,
     pub stored: Option<Stored>,
     pub quota_bytes: Option<u64>,
     pub disk: Space,
@@ -142,6 +144,7 @@ impl Service {
             timestamp_lead_ms: lead_ms
                 .filter(|it| *it > quorate_kv::CLOCK_TOLERANCE_MS)
                 .unwrap_or(0),
+            verdict: self.verdict(&member),
             member,
             stored: reader.map(|reader| {
                 let sizes = reader.sizes();

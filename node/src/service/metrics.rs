@@ -2,7 +2,7 @@
 
 use super::call::Service;
 use super::maintenance::Standing;
-use super::space::Shortage;
+use super::verdict::{Health, Resource, name_of};
 use quorate_member::metrics::ServerMetrics;
 use quorate_member::{MemberStatus, Role, Serving};
 
@@ -64,7 +64,8 @@ impl Service {
                 .with_label_values(&[name, stage])
                 .set(is_on.into());
         }
-        self.update_shortage(&standing);
+        self.update_shortage();
+        verdict(of, &standing);
         of.alarms.reset();
         for alarm in self.alarms() {
             of.alarms
@@ -86,37 +87,45 @@ impl Service {
         for (gauge, count) in gauges.into_iter().zip(self.hub.lock().counts()) {
             gauge.set(signed(count as u64));
         }
-        match standing.stored.is_some() && standing.member.applied > 0 {
-            true => self.metrics.render(),
-            false => self.metrics.render_without(&STATE_METRICS),
+
+        let mut omitted = Vec::new();
+        if standing.stored.is_none() || standing.member.applied == 0 {
+            omitted.extend(STATE_METRICS);
         }
+        if standing.verdict.failures_tolerated.is_none() {
+            omitted.push("quorate_cluster_failures_tolerated");
+        }
+        self.metrics.render_without(&omitted)
     }
 
-    fn update_shortage(&self, standing: &Standing) {
-        let of = &self.metrics.server;
-        // Report a quota shortage only from 90% usage, not after a single oversized write.
-        let is_lasting = |shortage: &Shortage| match *shortage {
-            Shortage::Quota {
-                in_use_bytes,
-                quota_bytes,
-            } => in_use_bytes >= quota_bytes / 10 * 9,
-            Shortage::Disk { .. } | Shortage::OtherDisks => self.handle.lacks_space(),
-            Shortage::Memory(_) | Shortage::Process { .. } => true,
-        };
-        let shortage = self
-            .shortage_for(1)
-            .or(standing.shortage.filter(is_lasting));
-        let full = shortage.map(|shortage| match shortage {
-            Shortage::Quota { .. } => "quota",
-            Shortage::Disk { .. } | Shortage::OtherDisks => "volume",
-            Shortage::Memory(_) | Shortage::Process { .. } => "memory",
-        });
-        for resource in ["quota", "volume", "memory"] {
-            let is_full = full == Some(resource);
-            of.shortage
-                .with_label_values(&[resource])
-                .set(is_full.into());
+    fn update_shortage(&self) {
+        let full = self.full_resource();
+        for (resource, label) in [
+            (Resource::Quota, "quota"),
+            (Resource::Volume, "volume"),
+            (Resource::Memory, "memory"),
+        ] {
+            let gauge = self.metrics.server.shortage.with_label_values(&[label]);
+            gauge.set((full == Some(resource)).into());
         }
+    }
+}
+
+fn verdict(metrics: &ServerMetrics, standing: &Standing) {
+    let verdict = &standing.verdict;
+    for health in Health::ALL {
+        let gauge = metrics.cluster_health.with_label_values(&[health.as_str()]);
+        gauge.set((health == verdict.health()).into());
+    }
+
+    let failures = verdict.failures_tolerated.unwrap_or(0);
+    metrics.failures_tolerated.set(signed(failures));
+
+    metrics.member_fault.reset();
+    for (id, fault) in &verdict.faults {
+        let name = name_of(&standing.member, *id);
+        let labels = [name.as_str(), fault.as_str()];
+        metrics.member_fault.with_label_values(&labels).set(1);
     }
 }
 

@@ -16,8 +16,8 @@
 //! representation.
 //!
 //! Reading order: `call`, `kv`, `response`, `watch`, `lease`, `election`, `cluster`, `maintenance`,
-//! `history`, `backup`, `keyspace`, `inspect`, `health`, `admin`; then `errors`, `gate`,
-//! `serving`, `overload`, `space`, `copies`, `write_window`, `logins`, `budget`.
+//! `history`, `backup`, `keyspace`, `inspect`, `health`, `verdict`, `admin`; then `errors`,
+//! `gate`, `serving`, `overload`, `space`, `copies`, `write_window`, `logins`, `budget`.
 //!
 //! Must not know: messages, frames, HTTP, Raft, disks, or any clock other than `env::Clock`.
 
@@ -55,6 +55,7 @@ mod snapshot;
 mod space;
 mod switch;
 mod timers;
+mod verdict;
 mod watch;
 mod write_window;
 
@@ -74,6 +75,8 @@ pub use range_stream::Pages;
 pub use response::{List, Lists, Piece};
 pub use space::Shortage;
 pub use timers::SlowRequest;
+pub use verdict::Verdict;
+pub(crate) use verdict::name_of;
 pub use watch::stream::WatchStream;
 pub use watch::types::{SharedEvent, Watch, WatchPayload, WatchResponse};
 

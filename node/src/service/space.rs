@@ -6,6 +6,7 @@
 use super::call::Service;
 use super::errors::{self, Status};
 use super::overload::Pressure;
+use super::verdict::Resource;
 use quorate_kv::guarded::GuardedUpdate;
 use quorate_kv::{Alarm, AlarmKind, Op, memory, quota};
 use quorate_member::Limits;
@@ -138,6 +139,26 @@ impl Service {
             self.refused_bytes.store(u64::MAX, Ordering::Relaxed);
         }
         shortage.or_else(|| self.disk_shortage())
+    }
+
+    /// Returns the resource for which this member keeps rejecting writes.
+    pub(super) fn full_resource(&self) -> Option<Resource> {
+        // Report a quota shortage only from 90% usage, not after a single oversized write.
+        let is_lasting = |shortage: &Shortage| match *shortage {
+            Shortage::Quota {
+                in_use_bytes,
+                quota_bytes,
+            } => in_use_bytes >= quota_bytes / 10 * 9,
+            Shortage::Disk { .. } | Shortage::OtherDisks => self.handle.lacks_space(),
+            Shortage::Memory(_) | Shortage::Process { .. } => true,
+        };
+        let shortage = self.shortage_for(1).or(self.shortage().filter(is_lasting));
+
+        shortage.map(|shortage| match shortage {
+            Shortage::Quota { .. } => Resource::Quota,
+            Shortage::Disk { .. } | Shortage::OtherDisks => Resource::Volume,
+            Shortage::Memory(_) | Shortage::Process { .. } => Resource::Memory,
+        })
     }
 
     pub(super) fn shortage_for(&self, cost_bytes: u64) -> Option<Shortage> {

@@ -55,6 +55,7 @@ mod threads;
 mod traps;
 mod two_histories;
 mod upgrades;
+mod verdict;
 mod watchers;
 mod world;
 
@@ -299,7 +300,10 @@ fn has_healed(world: &World, kubernetes: Option<&Kubernetes>) -> Result<(), Viol
     holders::have_ended(world)?;
     upgrades::has_risen(world)?;
     let mut machines = world.members().into_iter().map(|(_, machine)| machine);
-    machines.try_for_each(|machine| serves(world, &machine))
+    machines.try_for_each(|machine| serves(world, &machine))?;
+
+    let mut machines = world.members().into_iter().map(|(_, machine)| machine);
+    machines.try_for_each(|machine| verdict::finds_no_fault(world, &machine))
 }
 
 /// Checks that a member is undamaged, accepts a write, and serves reads up to date.

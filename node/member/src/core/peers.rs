@@ -29,6 +29,7 @@ impl Core {
             // The driver handles these messages before they reach the core.
             PeerMessage::Pong { .. }
             | PeerMessage::Time { .. }
+            | PeerMessage::Health { .. }
             | PeerMessage::BackupReport { .. }
             | PeerMessage::BackupSettings { .. }
             | PeerMessage::BackupCheck => {}
@@ -94,6 +95,16 @@ impl Core {
         self.probe();
         if let Some(leader) = self.raft.leader().filter(|_| is_watched && !self.leads()) {
             self.send(leader.0, PeerMessage::Watched);
+        }
+    }
+
+    /// Sends this member's health report to every peer that understands it.
+    pub fn share_health_report(&mut self, report: &Arc<[u8]>) {
+        for peer in Vec::from_iter(self.connected.keys().copied()) {
+            if self.speaks(peer, 8) {
+                let report = Arc::clone(report);
+                self.send(peer, PeerMessage::Health { report });
+            }
         }
     }
 

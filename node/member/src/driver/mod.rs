@@ -421,9 +421,17 @@ impl Driver {
         if (self.published.as_ref()).is_some_and(|before| before.serving != status.serving) {
             log_serving(status.serving);
         }
+
+        let is_news =
+            |before: &MemberStatus| before.serving != status.serving || before.role != status.role;
+        let has_news = self.published.as_ref().is_some_and(is_news);
         if self.published.as_ref() != Some(&status) {
             self.shared.publish(status.clone());
             self.published = Some(status);
+        }
+        // Until the next ping, the verdict would blame a member that has recovered.
+        if has_news {
+            self.share_health();
         }
     }
 

@@ -49,6 +49,8 @@ impl Driver {
         let is_watched = self.shared.is_watched.load(Ordering::Relaxed);
         self.core.ping(sent_ns, is_watched);
         self.save_addresses();
+        self.share_health();
+
         let mut reports = self.shared.backup_reports.lock();
         if self.shared.status.load().role == Role::Leader {
             let reporter = reports.own.clone();
@@ -63,6 +65,18 @@ impl Driver {
         }
         if std::mem::take(&mut reports.is_wanted) {
             self.core.ask_for_backup_check();
+        }
+    }
+
+    /// Sends this member's health report to its peers, and forgets those of removed members.
+    pub(super) fn share_health(&mut self) {
+        let mut health = self.shared.health_reports.lock();
+        health.heard.retain(|id, _| !self.gone.contains(id));
+        let reporter = health.own.clone();
+        drop(health);
+
+        if let Some(report) = reporter.and_then(|it| it()) {
+            self.core.share_health_report(&report);
         }
     }
 

@@ -48,6 +48,7 @@ pub struct Shared {
     pub clock: Arc<dyn Clock>,
     pub time: Mutex<ClusterClock>,
     pub backup_reports: Mutex<BackupReports>,
+    pub health_reports: Mutex<HealthReports>,
     pub volume: Volume,
     pub quarantine: Quarantine,
     pub pace: Mutex<Pace>,
@@ -62,13 +63,21 @@ pub struct Shared {
     pub damage: ArcSwapOption<crate::Damage>,
 }
 
-/// Returns the encoded state of this member's continuous backup.
-pub type BackupReporter = Arc<dyn Fn() -> Option<Arc<[u8]>> + Send + Sync>;
+/// Returns an encoded report for the peers. The event loop calls it, so it must not wait.
+pub type Reporter = Arc<dyn Fn() -> Option<Arc<[u8]>> + Send + Sync>;
+
+/// What the members tell each other about their health, as opaque bytes.
+#[derive(Default)]
+pub struct HealthReports {
+    pub own: Option<Reporter>,
+    /// The last report of each peer, with the monotonic time of its arrival.
+    pub heard: std::collections::BTreeMap<u64, (u64, Arc<[u8]>)>,
+}
 
 /// What the members tell each other about the backup, as opaque bytes.
 #[derive(Default)]
 pub struct BackupReports {
-    pub own: Option<BackupReporter>,
+    pub own: Option<Reporter>,
     /// The last report that has arrived, with its sender and the monotonic time.
     pub heard: Option<(u64, u64, Arc<[u8]>)>,
     /// This member's backup settings, which it sends to its leader.

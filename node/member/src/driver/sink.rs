@@ -168,6 +168,10 @@ impl Sink for PeerSink {
                     let now_ms = shared.now_ms();
                     shared.time.lock().hear(from, *unix_ms, sent_ms, now_ms);
                 }
+                PeerMessage::Health { report } => {
+                    let heard = (shared.now_ms(), Arc::clone(report));
+                    shared.health_reports.lock().heard.insert(from, heard);
+                }
                 PeerMessage::BackupReport { report } => {
                     let heard = (from, shared.now_ms(), Arc::clone(report));
                     shared.backup_reports.lock().heard = Some(heard);

@@ -91,6 +91,7 @@ impl Running {
             lacks_state: false.into(),
             time: Mutex::default(),
             backup_reports: Mutex::default(),
+            health_reports: Mutex::default(),
             pace: Mutex::default(),
             wants_turn: false.into(),
         });

@@ -315,6 +315,11 @@ pub(crate) enum PeerMessage {
         /// Puts from the sender's WAL, if it has no such record. A checksum must prove each.
         candidates: Vec<Arc<[u8]>>,
     },
+    /// The sender's state and a leader's verdict, sent with each ping and after each change of the
+    /// serving state or the role. It needs protocol 8.
+    Health {
+        report: Arc<[u8]>,
+    },
 }
 
 impl PeerMessage {
@@ -351,6 +356,7 @@ impl PeerMessage {
             // These messages need a recent protocol, and the peer may reconnect as an older
             // version.
             Self::Serving { .. }
+            | Self::Health { .. }
             | Self::BackupSettings { .. }
             | Self::FetchValues { .. }
             | Self::Values { .. }

@@ -131,6 +131,7 @@ impl Solo {
                 lacks_state: false.into(),
                 time: Mutex::default(),
                 backup_reports: Mutex::default(),
+                health_reports: Mutex::default(),
                 pace: Mutex::default(),
                 wants_turn: false.into(),
                 is_watched: false.into(),

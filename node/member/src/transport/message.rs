@@ -10,8 +10,8 @@ use crate::peer::{
 };
 use quorate_base::codec::{Codec, DecodeError, Reader, codec};
 
-/// The first bytes of the frames that have no codec table. [`PeerMessage`] uses 3 to 9 and 16 to
-/// 31, and `SnapshotMessage` uses 11 to 15.
+/// The first bytes of the frames that have no codec table. [`PeerMessage`] uses 3 to 9, 16 to 31
+/// and 33, and `SnapshotMessage` uses 11 to 15.
 pub(super) mod number {
     pub const HELLO: u8 = 1;
     pub const HELLO_REPLY: u8 = 2;
@@ -44,6 +44,7 @@ codec! {
         29 = BackupSettings { settings },
         30 = FetchValues { heads },
         31 = Values { records, candidates },
+        33 = Health { report },
     }
 
     enum ForwardRefusal {

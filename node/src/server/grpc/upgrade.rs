@@ -1,7 +1,7 @@
 //! Converts the calls of `quorate.upgrade.v1` from and to their messages.
 
 use super::protobuf::{decode, encode};
-use crate::service::{Call, MemberStatus, Status};
+use crate::service::{Call, MemberStatus, Standing, Status, name_of};
 use bytes::Bytes;
 use quorate_api::upgrade::v1 as pb;
 use quorate_member::tls::Ports;
@@ -14,8 +14,28 @@ pub async fn versions(call: Call<'_>, tls: &Ports, message: Bytes) -> Result<Byt
         disk_warning: standing.disk_warning().unwrap_or_default(),
         certificate_warning: tls.expiry_warning().unwrap_or_default(),
         serving: standing.member.serving.as_str().to_owned(),
+        health: Some(health(&standing)),
         ..response(&standing.member)
     })
+}
+
+fn health(standing: &Standing) -> pb::ClusterHealth {
+    let Standing {
+        member, verdict, ..
+    } = standing;
+    let faults = verdict.faults.iter().map(|(id, fault)| pb::MemberFault {
+        id: *id,
+        name: name_of(member, *id),
+        reason: fault.as_str().to_owned(),
+    });
+
+    pb::ClusterHealth {
+        verdict: verdict.health().as_str().to_owned(),
+        summary: verdict.summary(member),
+        failures_tolerated: verdict.failures_tolerated,
+        faults: faults.collect(),
+        backup: verdict.backup.as_str().to_owned(),
+    }
 }
 
 pub async fn raise_feature_level(call: Call<'_>, message: Bytes) -> Result<Bytes, Status> {

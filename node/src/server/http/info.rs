@@ -3,7 +3,7 @@
 
 use super::reply;
 use crate::server::context::Context;
-use crate::service::{Member, MemberStatus, Standing};
+use crate::service::{Member, MemberStatus, Standing, Verdict, name_of};
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use quorate_api::limits::{ETCD_CLUSTER_VERSION, ETCD_STORAGE_VERSION, ETCD_VERSION};
@@ -35,6 +35,7 @@ pub fn version(context: &Context) -> Response<Bytes> {
 #[derive(Serialize)]
 struct StatusJson<'a> {
     name: &'a str,
+    health: HealthJson,
     version: &'static str,
     feature_level: u32,
     /// The time until the feature level rises. Absent unless all members support a higher one.
@@ -78,6 +79,23 @@ struct StatusJson<'a> {
     members: Vec<MemberJson<'a>>,
 }
 
+/// The verdict on the cluster's health.
+#[derive(Serialize)]
+struct HealthJson {
+    verdict: &'static str,
+    summary: String,
+    failures_tolerated: Option<u64>,
+    faults: Vec<FaultJson>,
+    backup: &'static str,
+}
+
+#[derive(Serialize)]
+struct FaultJson {
+    id: String,
+    name: String,
+    reason: &'static str,
+}
+
 #[derive(Serialize)]
 struct MemberJson<'a> {
     id: String,
@@ -104,6 +122,7 @@ pub fn status_of(context: &Context, standing: &Standing) -> Response<Bytes> {
     let stored = &standing.stored;
     let body = StatusJson {
         name: &context.config.name,
+        health: health_json(member, &standing.verdict),
         version: env!("CARGO_PKG_VERSION"),
         feature_level: member.versions.feature_level.0,
         feature_level_rises_in_seconds: member.versions.rises_in_s,
@@ -146,6 +165,22 @@ pub fn status_of(context: &Context, standing: &Standing) -> Response<Bytes> {
             .collect(),
     };
     reply::json(StatusCode::OK, &body)
+}
+
+fn health_json(own: &MemberStatus, verdict: &Verdict) -> HealthJson {
+    let faults = verdict.faults.iter().map(|(id, fault)| FaultJson {
+        id: format!("{id:x}"),
+        name: name_of(own, *id),
+        reason: fault.as_str(),
+    });
+
+    HealthJson {
+        verdict: verdict.health().as_str(),
+        summary: verdict.summary(own),
+        failures_tolerated: verdict.failures_tolerated,
+        faults: faults.collect(),
+        backup: verdict.backup.as_str(),
+    }
 }
 
 fn member_json<'a>(own: &'a MemberStatus, member: &'a Member) -> MemberJson<'a> {

@@ -230,6 +230,7 @@ pub fn running<T>(
         lacks_state: (core.is_repairing() && core.applied().index.0 == 0).into(),
         time: Mutex::default(),
         backup_reports: Mutex::default(),
+        health_reports: Mutex::default(),
         pace: Mutex::default(),
         wants_turn: false.into(),
         leader_lost_ms: 0.into(),

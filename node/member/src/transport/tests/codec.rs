@@ -152,6 +152,9 @@ pub(super) fn every_message() -> Vec<PeerMessage> {
         },
     ]);
     all.extend(messages_of_protocol_7());
+    all.push(PeerMessage::Health {
+        report: [1, 2].into(),
+    });
     all
 }
 

@@ -1,0 +1,177 @@
+//! Decides the cluster's health from one member's view of it, in one pure function.
+
+use super::types::{Backup, Fault, MemberReport, Resource, State, Verdict};
+use quorate_member::Serving;
+
+/// What a member knows about its cluster. Only the leader's view can show that it serves.
+#[derive(Clone, Debug)]
+pub struct View {
+    /// Whether the member leads, and a quorum confirms that.
+    pub has_quorum: bool,
+    /// Whether entries wait so long for their commit that clients give up.
+    pub is_commit_slow: bool,
+    pub has_corrupt_alarm: bool,
+    pub has_space_alarm: bool,
+    pub backup: Backup,
+    pub members: Vec<Seen>,
+}
+
+/// One member in a [`View`].
+#[derive(Clone, Copy, Debug)]
+pub struct Seen {
+    pub id: u64,
+    pub is_voter: bool,
+    /// Whether it lacks some of the leader's entries.
+    pub lacks_entries: bool,
+    pub contact: Contact,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Contact {
+    Lost,
+    /// It responds, but has sent no report. Versions before 0.4.0 send none.
+    Unreported,
+    Reported(MemberReport),
+}
+
+impl Seen {
+    const fn report(&self) -> Option<MemberReport> {
+        match self.contact {
+            Contact::Reported(report) => Some(report),
+            Contact::Lost | Contact::Unreported => None,
+        }
+    }
+}
+
+/// Returns the verdict for a view.
+pub fn judge(view: &View) -> Verdict {
+    let fault_of = |member: &Seen| Some((member.id, fault(view, member)?));
+    let faults = Vec::from_iter(view.members.iter().filter_map(fault_of));
+    let backup = backup(view);
+
+    let is_at_risk = !faults.is_empty() || backup == Backup::Failing;
+    let state = state(view, is_at_risk);
+
+    let counts = |member: &&Seen| fault(view, member).is_none_or(Fault::counts_for_quorum);
+    let spare = voters(view)
+        .filter(counts)
+        .count()
+        .saturating_sub(quorum(view));
+    let has_quorum = matches!(state, State::Healthy | State::Degraded | State::NoSpace(_));
+
+    Verdict {
+        state,
+        failures_tolerated: has_quorum.then_some(spare as u64),
+        faults,
+        backup,
+    }
+}
+
+/// The first matching rule wins.
+fn state(view: &View, is_at_risk: bool) -> State {
+    let responds = |member: &&Seen| !matches!(member.contact, Contact::Lost);
+    let is_unreported = |member: &Seen| matches!(member.contact, Contact::Unreported);
+
+    let reports = view
+        .members
+        .iter()
+        .filter(|it| it.is_voter)
+        .filter_map(Seen::report);
+    let serving = Vec::from_iter(reports.filter(|report| report.serves()));
+    let shortage = serving.iter().find_map(|report| report.shortage);
+    let alarm = view.has_space_alarm.then_some(Resource::Alarm);
+
+    if !view.has_quorum || voters(view).filter(responds).count() < quorum(view) {
+        State::NoQuorum
+    } else if view.has_corrupt_alarm {
+        State::Corrupt
+    } else if view.is_commit_slow {
+        State::Stalled
+    } else if let Some(resource) = alarm.or(shortage) {
+        State::NoSpace(resource)
+    } else if view.members.iter().any(is_unreported) {
+        State::Unreported
+    } else if serving.is_empty() {
+        State::NobodyServes
+    } else if is_at_risk {
+        State::Degraded
+    } else {
+        State::Healthy
+    }
+}
+
+fn fault(view: &View, member: &Seen) -> Option<Fault> {
+    let report = match member.contact {
+        Contact::Lost => return Some(Fault::Unreachable),
+        Contact::Unreported => return None,
+        Contact::Reported(report) => report,
+    };
+
+    match report.serving {
+        _ if report.has_stalled_disk => Some(Fault::DiskStalled),
+        Serving::DiskStalled => Some(Fault::DiskStalled),
+        Serving::Out if report.has_full_volume => Some(Fault::VolumeFull),
+        Serving::Out => Some(Fault::Out),
+        Serving::Starting => Some(Fault::Starting),
+        Serving::Leaving => Some(Fault::Leaving),
+        Serving::Behind => Some(Fault::Behind),
+        Serving::CutOff => Some(Fault::CutOff),
+        Serving::NoQuorum if view.has_quorum => Some(Fault::CutOff),
+        // A follower that delays every commit has all committed entries, so it sees no lag.
+        _ if view.is_commit_slow && member.lacks_entries => Some(Fault::Behind),
+        Serving::Serving | Serving::NoQuorum | Serving::Stalled => {
+            report.is_damaged.then_some(Fault::Damaged)
+        }
+    }
+}
+
+/// Only the leader uploads, so the backup fails if only other members have its settings.
+fn backup(view: &View) -> Backup {
+    let mut reports = view.members.iter().filter_map(Seen::report);
+    match view.backup {
+        Backup::Off if reports.any(|report| report.has_backup) => Backup::Failing,
+        own => own,
+    }
+}
+
+fn voters(view: &View) -> impl Iterator<Item = &Seen> {
+    view.members.iter().filter(|member| member.is_voter)
+}
+
+fn quorum(view: &View) -> usize {
+    voters(view).count() / 2 + 1
+}
+
+/// Measures how long the leader's entries wait for their commit, one entry at a time.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CommitWait {
+    /// The entry that is being measured, and when it was first seen.
+    entry: (u64, u64),
+    /// How long the entry before it has waited.
+    previous_ms: u64,
+}
+
+impl CommitWait {
+    /// Takes the commit index and the last index at `now_ms`.
+    pub const fn observe(&mut self, commit: u64, last: u64, now_ms: u64) {
+        let (index, since_ms) = self.entry;
+        if commit >= last {
+            self.previous_ms = 0;
+            self.entry = (0, now_ms);
+        } else if commit >= index {
+            self.previous_ms = if index == 0 { 0 } else { now_ms - since_ms };
+            self.entry = (last, now_ms);
+        }
+    }
+
+    /// Returns the longer of the two waits, so that it does not drop with each commit.
+    pub fn recent_ms(self, now_ms: u64) -> u64 {
+        let (index, since_ms) = self.entry;
+        let current_ms = if index == 0 {
+            0
+        } else {
+            now_ms.saturating_sub(since_ms)
+        };
+        self.previous_ms.max(current_ms)
+    }
+}
