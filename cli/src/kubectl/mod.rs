@@ -15,6 +15,7 @@ mod requests;
 mod status;
 mod switch;
 mod tunnel;
+mod verdict;
 
 use std::ffi::OsString;
 use std::path::PathBuf;

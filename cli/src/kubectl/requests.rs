@@ -1,7 +1,6 @@
 //! Requests to the operator. Each command writes one annotation or field.
 
 use clap::Args;
-use http_body_util::{BodyExt as _, Limited};
 use quorate_operator::{
     ANNOTATION_FORCE_PROMOTION, ANNOTATION_RECOVER_QUORUM, ANNOTATION_REPLACE_MEMBER,
     ANNOTATION_RESTARTED_AT, ANNOTATION_TRANSFER_LEADER, MemberStatus,
@@ -10,12 +9,9 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::cluster::Cluster;
-use super::console::send;
-use super::tunnel::Tunnel;
-use crate::client::Client;
+use super::tunnel::status_of;
 use crate::commands::cluster::report::now;
 use crate::failure::Failure;
-use crate::options::TIMEOUT_DEFAULT;
 use crate::output::difference::confirm;
 use crate::output::{Table, wrapped};
 
@@ -168,18 +164,7 @@ struct Held {
 /// Reads a member's `/status`. Returns `None` if it does not respond or has an unexpected member
 /// ID.
 async fn held(cluster: &Cluster, member: &MemberStatus) -> Option<Held> {
-    let ask = async {
-        let tunnel = Tunnel::open(cluster, &member.pod).await.ok()?;
-        let channel = Client::new(&tunnel.common).ok()?.channel().await.ok()?;
-        let request = http::Request::get("/status")
-            .body(tonic::body::Body::empty())
-            .ok()?;
-        let body = Limited::new(send(channel, request).await.ok()?.into_body(), 1 << 20);
-        serde_json::from_slice::<Held>(&body.collect().await.ok()?.to_bytes()).ok()
-    };
-    let held = tokio::time::timeout(3 * TIMEOUT_DEFAULT, ask)
-        .await
-        .ok()??;
+    let held: Held = status_of(cluster, &member.pod).await?;
     (format!("{:0>16}", held.member_id) == String::from(member.member_id?)).then_some(held)
 }
 

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
+use futures_util::{StreamExt as _, stream};
 use quorate_api::moment;
 use quorate_operator::MemberStatus;
 use quorate_operator::condition::{Reason, Type};
@@ -10,8 +11,10 @@ use serde_json::{Value, json};
 
 use super::advice::Kind;
 use super::cluster::{Cluster, Kubectl};
-use super::health::{Assessment, Finding, Health, assess, filled};
+use super::health::{Assessment, Finding, Health, Witness, assess, filled};
 use super::keyspace::Tenant;
+use super::verdict::ask_members;
+use crate::commands::cluster::status::headline;
 use crate::failure::Failure;
 use crate::output::colours::Colours;
 use crate::output::text::printable;
@@ -25,6 +28,15 @@ const UNSEEN: &str = "The operator has not seen the latest spec. If this lasts, 
 
 const NO_OPERATOR: &str =
     "warning: no operator is running in this Kubernetes cluster, so the status may be out of date";
+
+const UNCONFIRMED: &str = "No running operator was found, so the status of the KvCluster may be out \
+    of date.\nDo: kubectl get pods -A -l app.kubernetes.io/name=quorate-operator";
+
+const NO_VERDICT: &str = "No member has given a verdict. They may be down or older than 0.4.0, or you \
+    may lack the permission to forward a port and to read the client certificate.";
+
+/// How many clusters are asked at the same time.
+const ASKED_MAX: usize = 4;
 
 #[derive(Args, Debug)]
 pub struct Options {
@@ -66,18 +78,24 @@ pub async fn run(kubectl: Kubectl, options: Options) -> Result<ExitCode, Failure
     if has_operator == Some(false) {
         eprintln!("{NO_OPERATOR}");
     }
-    let is_healthy = clusters
-        .iter()
-        .all(|it| assess(it).health == Health::Healthy);
+
+    let witnesses = stream::iter(&clusters).map(|it| witness(it, has_operator));
+    let witnesses: Vec<Witness> = witnesses.buffered(ASKED_MAX).collect().await;
+    let judged = Vec::from_iter(clusters.iter().zip(&witnesses));
+    let is_healthy = (judged.iter()).all(|(it, witness)| health(it, witness) == Health::Healthy);
+
     match (options.output, options.all_namespaces) {
         (Format::Json, true) => {
+            let items = judged
+                .iter()
+                .map(|(it, witness)| to_json(it, witness, has_operator));
             println!(
                 "{:#}",
-                json!({"items": Vec::from_iter(clusters.iter().map(|it| to_json(it, has_operator))), "keyspaces": tenants})
+                json!({"items": Vec::from_iter(items), "keyspaces": tenants})
             );
         }
         (Format::Json, false) => {
-            let mut document = to_json(&clusters[0], has_operator);
+            let mut document = to_json(&clusters[0], &witnesses[0], has_operator);
             if let Some(tenant) = tenants.first() {
                 document["keyspace"] = json!(tenant);
             }
@@ -86,14 +104,17 @@ pub async fn run(kubectl: Kubectl, options: Options) -> Result<ExitCode, Failure
         (Format::Text, true) => {
             match clusters.is_empty() {
                 true => eprintln!("No KvClusters found."),
-                false => print!("{}", overview(&clusters)),
+                false => print!("{}", overview(&judged)),
             }
             if !tenants.is_empty() {
                 print!("\n{}", Tenant::table(&tenants));
             }
         }
         (Format::Text, false) => {
-            let text = screen(&clusters[0]);
+            let text = match witnesses[0].objection() {
+                Some(health) => unconfirmed(&clusters[0], health, &witnesses[0]),
+                None => screen(&clusters[0]),
+            };
             let (first, rest) = text.split_once('\n').unwrap_or((&text, ""));
             let colours = Colours::of_stdout();
             let first = if is_healthy {
@@ -108,34 +129,67 @@ pub async fn run(kubectl: Kubectl, options: Options) -> Result<ExitCode, Failure
     Ok(ExitCode::from(u8::from(!is_healthy)))
 }
 
-fn to_json(cluster: &Cluster, has_operator: Option<bool>) -> Value {
+async fn witness(cluster: &Cluster, has_operator: Option<bool>) -> Witness {
+    match has_operator == Some(true) || assess(cluster).health != Health::Healthy {
+        true => Witness::Operator,
+        false => Witness::Members(ask_members(cluster).await),
+    }
+}
+
+fn health(cluster: &Cluster, witness: &Witness) -> Health {
+    witness
+        .objection()
+        .unwrap_or_else(|| assess(cluster).health)
+}
+
+/// Returns the report on a cluster whose healthy status no member confirms.
+fn unconfirmed(cluster: &Cluster, health: Health, witness: &Witness) -> String {
+    let said = witness.verdict().map_or(NO_VERDICT.to_owned(), |it| {
+        format!("The members say: {}", headline(&it.verdict, &it.summary))
+    });
+    let text = format!(
+        "{}: {}.\n\n{}\n\n{}",
+        cluster.name,
+        health.label(),
+        wrapped(&said),
+        wrapped(UNCONFIRMED)
+    );
+    printable(&text).into_owned() + "\n"
+}
+
+fn to_json(cluster: &Cluster, witness: &Witness, has_operator: Option<bool>) -> Value {
     let assessment = assess(cluster);
+    let health = health(cluster, witness);
     json!({
         "name": cluster.name,
         "namespace": cluster.namespace,
-        "healthy": assessment.health == Health::Healthy,
-        "health": assessment.health,
+        "healthy": health == Health::Healthy,
+        "health": health,
         "operatorRunning": has_operator,
+        "membersVerdict": witness.verdict(),
         "findings": assessment.findings,
         "status": cluster.object["status"],
     })
 }
 
-fn overview(clusters: &[Cluster]) -> Table {
+fn overview(clusters: &[(&Cluster, &Witness)]) -> Table {
     let mut table = Table::new(&["NAMESPACE", "NAME", "HEALTH", "READY", "REASON"]);
-    for cluster in clusters {
-        let Assessment {
-            health, findings, ..
-        } = assess(cluster);
+    for (cluster, witness) in clusters {
+        let findings = assess(cluster).findings;
+        let (ready, reason) = match witness.objection() {
+            Some(_) => ("-", "NoOperator"),
+            None => (
+                cluster.status.ready.as_deref().unwrap_or("-"),
+                findings.first().map_or("-", |it| &it.condition.reason),
+            ),
+        };
+
         table.row(vec![
             cluster.namespace.clone(),
             cluster.name.clone(),
-            health.label().to_owned(),
-            cluster.status.ready.as_deref().unwrap_or("-").to_owned(),
-            findings
-                .first()
-                .map_or("-", |it| &it.condition.reason)
-                .to_owned(),
+            health(cluster, witness).label().to_owned(),
+            ready.to_owned(),
+            reason.to_owned(),
         ]);
     }
     table
@@ -293,6 +347,7 @@ fn rows(text: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use super::super::verdict::Verdict;
     use super::super::{Plugin, advice};
     use super::*;
     use clap::Parser as _;
@@ -458,11 +513,35 @@ mod tests {
     }
 
     #[test]
+    fn status_without_an_operator_is_healthy_only_if_the_members_say_so() {
+        let cluster = cluster("demo", &[("Ready", "True", "AllReady", "All are ready.")]);
+        for (verdict, expected) in [
+            (Some("healthy"), "Healthy"),
+            (Some("degraded"), "Unhealthy"),
+            (Some("unavailable"), "Unhealthy"),
+            (Some("unknown"), "Unknown"),
+            (None, "Unknown"),
+        ] {
+            let witness = Witness::Members(verdict.map(|verdict| Verdict {
+                verdict: verdict.to_owned(),
+                summary: "Why.".to_owned(),
+            }));
+
+            let document = to_json(&cluster, &witness, Some(false));
+            assert_eq!(document["health"], expected);
+            assert_eq!(document["healthy"], expected == "Healthy");
+        }
+    }
+
+    #[test]
     fn a_status_of_an_older_generation_is_not_healthy() {
         let mut cluster = cluster("demo", &[("Ready", "True", "AllReady", "All are ready.")]);
-        assert_eq!(to_json(&cluster, None)["healthy"], true);
+        assert_eq!(to_json(&cluster, &Witness::Operator, None)["healthy"], true);
         cluster.object["metadata"]["generation"] = 2.into();
-        assert_eq!(to_json(&cluster, None)["healthy"], false);
+        assert_eq!(
+            to_json(&cluster, &Witness::Operator, None)["healthy"],
+            false
+        );
         let text = screen(&cluster);
         assert!(text.contains("The operator has not seen"), "{text}");
     }

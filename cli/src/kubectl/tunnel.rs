@@ -11,17 +11,21 @@ use std::process::Stdio;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use http_body_util::{BodyExt as _, Limited};
+use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Child;
 use tokio::task::JoinSet;
 
 use super::cluster::{Cluster, Kubectl, not_run};
+use super::console::send;
+use crate::client::Client;
 use crate::client::endpoints::Endpoints;
 use crate::client::login::LoginArgs;
 use crate::client::security::TlsArgs;
 use crate::failure::Failure;
-use crate::options::Common;
+use crate::options::{Common, TIMEOUT_DEFAULT};
 
 /// A port forward to one pod. Dropping it stops the forwarding and deletes the certificate files.
 pub struct Tunnel {
@@ -94,6 +98,20 @@ impl Tunnel {
             _forwarding: forwarding,
         })
     }
+}
+
+/// Reads the `/status` of a member, which needs no login. Returns `None` if that fails.
+pub async fn status_of<T: DeserializeOwned>(cluster: &Cluster, pod: &str) -> Option<T> {
+    let ask = async {
+        let tunnel = Tunnel::open(cluster, pod).await.ok()?;
+        let channel = Client::new(&tunnel.common).ok()?.channel().await.ok()?;
+        let request = http::Request::get("/status")
+            .body(tonic::body::Body::empty())
+            .ok()?;
+        let body = Limited::new(send(channel, request).await.ok()?.into_body(), 1 << 20);
+        serde_json::from_slice(&body.collect().await.ok()?.to_bytes()).ok()
+    };
+    tokio::time::timeout(3 * TIMEOUT_DEFAULT, ask).await.ok()?
 }
 
 impl Forward {

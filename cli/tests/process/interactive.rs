@@ -76,7 +76,6 @@ fn tables_fit_a_terminal_and_keep_their_columns_in_a_pipe() {
     let cluster = Cluster::start();
     run(&cluster, "quorate put long $(seq -s, 100)");
     for (script, heading) in [
-        ("quorate status --cluster", "ENDPOINT "),
         ("quorate member list", "MEMBER "),
         ("quorate get long -o table", "KEY "),
         ("quorate blame long", "REV "),
@@ -85,6 +84,15 @@ fn tables_fit_a_terminal_and_keep_their_columns_in_a_pipe() {
         assert!(screen.starts_with(heading), "{screen}");
         assert!(written.lines().all(|line| line.len() <= 80), "{written}");
     }
+
+    let (written, screen) = on_terminal(&cluster, "quorate status --cluster");
+    let (verdict, table) = screen.split_once("NAME ").expect("a table");
+    assert!(
+        verdict.contains("member") && table.contains("m2 "),
+        "{screen}"
+    );
+    assert!(written.lines().all(|line| line.len() <= 80), "{written}");
+
     let headings = "for it in status 'member list'; do quorate $it | head -n 1; done | tr -s ' '";
     assert_eq!(
         run(&cluster, headings),

@@ -93,12 +93,20 @@ fn cluster_exports_every_metric_that_dashboards_and_alerts_use() {
     admin.add_keyspace("shop", json!({})).unwrap();
     let alarm = json!({"action": "ACTIVATE", "memberID": 1, "alarm": "NOSPACE"});
     admin.call("maintenance/alarm", &alarm).unwrap();
+    // The verdict names a learner that never starts.
+    let learner = json!({"peerURLs": ["http://127.0.0.1:1"], "isLearner": true});
+    wait_for("a learner", || {
+        admin.call("cluster/member/add", &learner).is_ok()
+    });
+
     let mut missing = BTreeSet::new();
     wait_for("the leader to hear from its peers", || {
         let reported = reported(&cluster);
         missing = wanted.difference(&reported).cloned().collect();
         [
             "quorate_raft_peer_matched_index",
+            "quorate_cluster_failures_tolerated",
+            "quorate_cluster_member_fault",
             "etcd_debugging_server_alarms",
             "quorate_tls_handshake_failures_total",
         ]

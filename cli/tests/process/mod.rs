@@ -41,4 +41,5 @@ mod supervisor;
 mod tenants;
 mod tls;
 mod top;
+mod verdict;
 mod writers;

@@ -1,10 +1,10 @@
-//! `quorate status`: shows the status that each endpoint reports.
+//! `quorate status`: shows the verdict on the cluster's health, and the status of each endpoint.
 
 use clap::Args;
 use futures_util::future::join_all;
 use quorate_api::client::{Endpoint, Kind};
 use quorate_api::etcdserverpb::{StatusRequest, StatusResponse};
-use quorate_api::upgrade::v1::VersionsResponse;
+use quorate_api::upgrade::v1::{ClusterHealth, VersionsResponse};
 use serde_json::{Value, json};
 use tonic::Status;
 
@@ -13,7 +13,7 @@ use crate::client::{Client, login_remedy, rpc};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::text::printable;
-use crate::output::{self, Printer, Table, header, hex, size};
+use crate::output::{self, Printer, Table, header, hex, size, wrapped};
 
 const LOGIN_NEEDS_LEADER: &str = "A login with a password needs a leader. Start the members that are \
                                   down. Without a login, `/status` on the client port shows the state.";
@@ -26,8 +26,12 @@ Examples:
   quorate status --cluster    show all members
   quorate status --cluster -o json
 
+The output starts with the verdict on the cluster's health: Healthy, Degraded, No space, Unavailable \
+or Unknown. In a pipe, the verdict goes to standard error.
+
 Each member reports its own state, so this command works without a quorum. The exit code is 1 if \
-an endpoint does not respond.
+an endpoint does not respond, and does not depend on the verdict. Scripts can read the field \
+`health` of the JSON output.
 
 VERSION (ETCD API on a terminal) is the etcd version that the member reports to clients. QUORATE \
 is the member's Quorate version, and LEVEL is the feature level. ERRORS lists the alarms, and says \
@@ -51,7 +55,9 @@ pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
     let endpoints = client.endpoints().0;
     let reports = join_all(endpoints.iter().map(|endpoint| report(&client, endpoint))).await;
     let answers = Vec::from_iter(endpoints.into_iter().zip(reports));
-    print(&Printer::new(common, Format::Table), &answers)?;
+    let printer = Printer::new(common, Format::Table);
+    print_verdict(&printer, &answers)?;
+    print(&printer, &answers)?;
     for (endpoint, answer) in &answers {
         let warnings = answer.iter().flat_map(|answer| {
             [
@@ -107,6 +113,16 @@ struct Report {
 }
 
 impl Report {
+    fn health(&self) -> Option<&ClusterHealth> {
+        self.release.as_ref()?.health.as_ref()
+    }
+
+    fn name(&self) -> Option<&str> {
+        let own = self.status.header.as_ref()?.member_id;
+        let members = &self.release.as_ref()?.members;
+        Some(&members.iter().find(|member| member.id == own)?.name)
+    }
+
     fn clock_warning(&self) -> Option<&str> {
         Some(&*self.release.as_ref()?.clock_warning).filter(|warning| !warning.is_empty())
     }
@@ -131,6 +147,47 @@ pub async fn of_member(client: &Client, endpoint: &Endpoint) -> Result<StatusRes
     client.ask(endpoint, call).await
 }
 
+/// Prints the verdict of the member that knows best: one that has a leader, in the latest term.
+fn print_verdict(
+    printer: &Printer,
+    answers: &[(Endpoint, Result<Report, Status>)],
+) -> Result<(), Failure> {
+    let reports = answers.iter().filter_map(|(_, it)| it.as_ref().ok());
+    let verdicts = reports.filter_map(|report| Some((report.health()?, &report.status)));
+    let best = verdicts.max_by_key(|(health, status)| {
+        let is_known = health.verdict != "unknown";
+        (status.leader != 0, is_known, status.raft_term)
+    });
+    let Some((health, _)) = best else {
+        return Ok(());
+    };
+
+    let text = headline(&health.verdict, &health.summary);
+    match printer.format() {
+        Format::Json => Ok(()),
+        Format::Table if printer.terminal() => {
+            let text = wrapped(&printable(&text));
+            printer.painted_line(&format!("{text}\n"))
+        }
+        // Scripts depend on the lines of standard output.
+        Format::Table | Format::Simple => {
+            eprintln!("{}", printable(&text));
+            Ok(())
+        }
+    }
+}
+
+/// Joins a verdict such as `no-space` and its summary, as in "No space. Writes are rejected".
+pub fn headline(verdict: &str, summary: &str) -> String {
+    let words = verdict.replace('-', " ");
+    let mut letters = words.chars();
+    let first = letters.next().map(|letter| letter.to_ascii_uppercase());
+    format!(
+        "{}. {summary}",
+        String::from_iter(first.into_iter().chain(letters))
+    )
+}
+
 fn print(printer: &Printer, answers: &[(Endpoint, Result<Report, Status>)]) -> Result<(), Failure> {
     match printer.format() {
         Format::Json => {
@@ -146,7 +203,7 @@ fn print(printer: &Printer, answers: &[(Endpoint, Result<Report, Status>)]) -> R
             } else {
                 "VERSION"
             };
-            let mut table = Table::new(&[
+            let mut heading = vec![
                 "ENDPOINT",
                 "MEMBER",
                 version,
@@ -159,12 +216,30 @@ fn print(printer: &Printer, answers: &[(Endpoint, Result<Report, Status>)]) -> R
                 "QUORATE",
                 "LEVEL",
                 "ERRORS",
-            ])
-            .optional(&["COMMITTED", "APPLIED", "LEVEL", version, "TERM", "QUORATE"]);
+            ];
+            // Scripts also depend on the positions of the columns.
+            if printer.terminal() {
+                heading.insert(0, "NAME");
+            }
+
+            let optional = [
+                "COMMITTED",
+                "APPLIED",
+                "LEVEL",
+                version,
+                "TERM",
+                "QUORATE",
+                "SIZE",
+            ];
+            let mut table = Table::new(&heading).optional(&optional);
             for (endpoint, answer) in answers {
                 let mut row = cells(endpoint, answer);
                 let errors = row.len() - 1;
                 row.splice(errors..errors, release_cells(answer));
+                if printer.terminal() {
+                    let name = answer.as_ref().ok().and_then(Report::name);
+                    row.insert(0, name.unwrap_or("-").to_owned());
+                }
                 table.row(row);
             }
             printer.table(&table)
@@ -222,6 +297,8 @@ fn document(endpoint: &Endpoint, answer: &Result<Report, Status>) -> Value {
     match answer {
         Ok(report @ Report { status, release }) => json!({
             "endpoint": endpoint.to_string(),
+            "name": report.name(),
+            "health": report.health().map(health_document),
             "header": header(status.header.as_ref()),
             "version": status.version,
             "quorate_version": release.as_ref().map(|it| &it.version),
@@ -244,4 +321,17 @@ fn document(endpoint: &Endpoint, answer: &Result<Report, Status>) -> Value {
             "error": error.message(),
         }),
     }
+}
+
+fn health_document(health: &ClusterHealth) -> Value {
+    let faults = health.faults.iter();
+    let faults = faults.map(|it| json!({"id": hex(it.id), "name": it.name, "reason": it.reason}));
+
+    json!({
+        "verdict": health.verdict,
+        "summary": health.summary,
+        "failures_tolerated": health.failures_tolerated,
+        "faults": Vec::from_iter(faults),
+        "backup": health.backup,
+    })
 }
