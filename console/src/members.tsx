@@ -9,7 +9,8 @@ import {
   type Member,
   OPERATOR_STALE_MS,
   explained,
-  isReachable,
+  faultOf,
+  knowsMembers,
   lagOf,
   memberName,
 } from "./cluster";
@@ -126,8 +127,11 @@ export function Members({ value, error, reload }: Loaded<Cluster>) {
             ) : (
               it.role
             ),
-          Status: (it) =>
-            isReachable(value, it) ? "reachable" : <Badge tone="bad">unreachable</Badge>,
+          Status: (it) => {
+            const fault = faultOf(value, it);
+            if (fault) return <Badge tone="bad">{fault}</Badge>;
+            return knowsMembers(value) ? "reachable" : "unknown";
+          },
           Lag: (it) => lagOf(value, it),
           "Client URL": (it) => <Urls of={it.client_urls} what="client URL" />,
           "Peer URL": (it) => <Urls of={it.peer_urls} what="peer URL" />,
@@ -138,7 +142,7 @@ export function Members({ value, error, reload }: Loaded<Cluster>) {
             ((it) =>
               !it.leader &&
               it.role === "voter" &&
-              isReachable(value, it) && <button onClick={() => transfer(it)}>Make leader</button>),
+              !faultOf(value, it) && <button onClick={() => transfer(it)}>Make leader</button>),
         }}
       />
       {!isLeader && (

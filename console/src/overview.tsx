@@ -2,7 +2,15 @@
 
 import { BackupSummary } from "./archive";
 import { Chart } from "./chart";
-import { type Cluster, type Health, type Status, isReachable, lagOf, memberName } from "./cluster";
+import {
+  type Cluster,
+  type Health,
+  type Status,
+  faultOf,
+  knowsMembers,
+  lagOf,
+  memberName,
+} from "./cluster";
 import { count, size } from "./format";
 import { useLoad, useTicks } from "./live";
 import { Badge } from "./parts";
@@ -94,19 +102,21 @@ export function MemberList({ cluster, hasLink }: { cluster: Cluster; hasLink?: b
       </div>
       <ul class="list">
         {status.members.map((it) => {
-          const [isUp, lag] = [isReachable(cluster, it), lagOf(cluster, it)];
+          const fault = faultOf(cluster, it);
+          const lag = lagOf(cluster, it);
+          const tone = fault ? "is-bad" : knowsMembers(cluster) ? "is-good" : "is-warn";
           const notes = [
             it.id === status.member_id && "this member",
-            isUp && /^\d/.test(lag) && `${lag} behind`,
+            fault !== "unreachable" && /^\d/.test(lag) && `${lag} behind`,
           ];
           return (
             <li key={it.id}>
-              <span class={`dot ${isUp ? "is-good" : "is-bad"}`} />
+              <span class={`dot ${tone}`} />
               <span class="grows">
                 {memberName(it)} <span class="dim small">{notes.filter(Boolean).join(", ")}</span>
               </span>
-              {!isUp ? (
-                <Badge tone="bad">unreachable</Badge>
+              {fault ? (
+                <Badge tone="bad">{fault}</Badge>
               ) : it.leader ? (
                 <Badge tone="good">leader</Badge>
               ) : (
