@@ -5,54 +5,58 @@
 groups:
   - name: quorate-members
     rules:
+      # A member without a quorum blames the others, so only the verdicts of a serving cluster count.
       - alert: QuorateMemberDown
         expr: |
-          up{job="quorate-member"} == 0
-        for: 10m
+          max by (namespace, cluster, pod) (
+            label_replace(
+              max_over_time(quorate_cluster_member_fault{job="quorate-member"}[1m])
+                and on (namespace, cluster, pod) quorate_cluster_failures_tolerated{job="quorate-member"},
+              "pod", "$1", "member", "(.*)"
+            )
+              or on (namespace, cluster)
+            1 - up{job="quorate-member"} > 0
+          )
+        for: 5m
         labels:
           severity: warning
         annotations:
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is down.
-          description: Prometheus has been unable to scrape {{ $labels.pod }} for 10 minutes. The cluster keeps serving while a majority is up.
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is down, or does not serve.
+          description: The cluster tolerates one failure fewer if it is a voter. `quorate status` gives the reason. Stop no other member.
           runbook_url: docs/runbook.md#quoratememberdown
-      - alert: QuorateInsufficientMembers
+      # Members before 0.4.0 give no verdict, so their leader stands for one. A standby runs no Raft,
+      # and the range covers a restart of its pod.
+      - alert: QuorateNotAvailable
         expr: |
-          sum by (namespace, cluster) (up{job="quorate-member"} unless etcd_server_is_learner{job="quorate-member"} == 1)
-            < floor((
-              max by (namespace, cluster) (quorate_members{job="quorate-member", role="voter"} > 0)
-                or count by (namespace, cluster) (up{job="quorate-member"})
-            ) / 2) + 1
-        for: 3m
-        labels:
-          severity: critical
-        annotations:
-          summary: Fewer than a majority of the members of {{ $labels.namespace }}/{{ $labels.cluster }} are up.
-          description: The number of voters that are up is {{ $value }}. Writes and linearizable reads fail until a majority is back.
-          runbook_url: docs/runbook.md#quorateinsufficientmembers
-      # A standby runs no Raft. The range covers a restart of its pod.
-      - alert: QuorateNoLeader
-        expr: |
-          max by (namespace, cluster) (etcd_server_has_leader{job="quorate-member"}) == 0
+          group by (namespace, cluster) (up{job="quorate-member"})
+            unless on (namespace, cluster) quorate_cluster_health{job="quorate-member", verdict=~"healthy|degraded|no-space"} == 1
+            unless on (namespace, cluster) (
+              etcd_server_has_leader{job="quorate-member"} == 1 unless ignoring (verdict) quorate_cluster_health{job="quorate-member"}
+            )
             unless on (namespace, cluster) max_over_time(quorate_backup_standby_lag_seconds{job="quorate-member"}[5m]) > 0
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has no leader.'
-          description: No reachable member has had a leader for one minute. Writes and linearizable reads fail. Check the members and the network between them.
-          runbook_url: docs/runbook.md#quoratenoleader
-      - alert: QuorateMemberIsolated
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} is not available.'
+          description: For one minute, no member has confirmed that the cluster serves. `quorate status` gives the reason. Do not delete any PVC or data directory.
+          runbook_url: docs/runbook.md#quoratenotavailable
+      # The second part is for members before 0.4.0.
+      - alert: QuorateOutOfSpace
         expr: |
-          etcd_server_has_leader{job="quorate-member"} == 0
-            and on (namespace, cluster)
-          max by (namespace, cluster) (etcd_server_has_leader{job="quorate-member"}) == 1
-        for: 5m
+          group by (namespace, cluster) (
+            quorate_cluster_health{job="quorate-member", verdict="no-space"} == 1
+              or
+            (quorate_server_shortage{job="quorate-member"} == 1 or etcd_debugging_server_alarms{job="quorate-member"} == 1)
+              unless on (namespace, cluster, pod) quorate_cluster_health{job="quorate-member"}
+          )
+        for: 1m
         labels:
-          severity: warning
+          severity: critical
         annotations:
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has no leader, but other members do.
-          description: The member cannot reach its peers, or it was removed from the cluster. Its clients get errors.
-          runbook_url: docs/runbook.md#quoratememberisolated
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} rejects writes, because it is out of space.'
+          description: Reads and deletes still work. `quorate status` says whether the quota, a volume or the memory is full.
+          runbook_url: docs/runbook.md#quorateoutofspace
       # A rolling restart transfers the leadership on request, which blocks no write.
       - alert: QuorateLeaderFlapping
         expr: |
@@ -80,6 +84,7 @@ groups:
   - name: quorate-requests
     rules:
       # The sums leave out mistakes such as adding a user twice, and the calls that a keyspace's own limits have rejected.
+      # An outage has its own alert.
       - alert: QuorateRequestsFailing
         expr: |
           sum by (namespace, cluster, grpc_service, grpc_method) (
@@ -91,6 +96,7 @@ groups:
               rate(grpc_server_handled_total{job="quorate-member"}[5m])
             )
             > 0.01
+            unless on (namespace, cluster) max_over_time(ALERTS{alertname=~"QuorateNotAvailable|QuorateOutOfSpace"}[5m])
         for: 10m
         labels:
           severity: warning
@@ -109,6 +115,7 @@ groups:
               rate(grpc_server_handled_total{job="quorate-member"}[5m])
             )
             > 0.05
+            unless on (namespace, cluster) max_over_time(ALERTS{alertname=~"QuorateNotAvailable|QuorateOutOfSpace"}[5m])
         for: 5m
         labels:
           severity: critical
@@ -116,26 +123,6 @@ groups:
           summary: '{{ $value | humanizePercentage }} of {{ $labels.grpc_method }} calls to {{ $labels.namespace }}/{{ $labels.cluster }} are failing.'
           description: More than 5% of {{ $labels.grpc_service }}/{{ $labels.grpc_method }} calls have failed with a server error for 5 minutes.
           runbook_url: docs/runbook.md#quoraterequestsfailing
-      - alert: QuorateAlarmRaised
-        expr: |
-          max by (namespace, cluster, alarm_type) (etcd_debugging_server_alarms{job="quorate-member"}) == 1
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: The {{ $labels.alarm_type }} alarm is raised in {{ $labels.namespace }}/{{ $labels.cluster }}.
-          description: The cluster rejects writes until you remove the cause and run `quorate alarm disarm`.
-          runbook_url: docs/runbook.md#quoratealarmraised
-      - alert: QuorateOutOfSpace
-        expr: |
-          quorate_server_shortage{job="quorate-member"} == 1
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} rejects writes because its {{ $labels.resource }} is full.
-          description: Reads and deletes still work. Delete keys and compact, or raise the limit.
-          runbook_url: docs/runbook.md#quorateoutofspace
       - alert: QuorateRequestsSlow
         expr: |
           histogram_quantile(0.99,
@@ -148,52 +135,6 @@ groups:
           summary: '{{ $labels.type }} requests to {{ $labels.namespace }}/{{ $labels.cluster }} are slow.'
           description: The 99th percentile latency is {{ $value | humanizeDuration }}. Check disk latency, CPU and replication lag.
           runbook_url: docs/runbook.md#quoraterequestsslow
-      - alert: QuorateProposalsFailing
-        expr: |
-          rate(etcd_server_proposals_failed_total{job="quorate-member"}[15m]) > 5
-        for: 15m
-        labels:
-          severity: warning
-        annotations:
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is failing to commit writes.
-          description: '{{ $value | humanize }} proposals per second time out or are rejected. Check the leader and disk latency.'
-          runbook_url: docs/runbook.md#quorateproposalsfailing
-      - alert: QuorateOverloaded
-        expr: |
-          rate(quorate_server_refused_overload_total{job="quorate-member"}[5m]) > 1
-        for: 10m
-        labels:
-          severity: warning
-        annotations:
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is overloaded.
-          description: It rejects {{ $value | humanize }} requests per second because too many are in progress. Spread the clients over the members, or reduce the load.
-          runbook_url: docs/runbook.md#quorateoverloaded
-  - name: quorate-replication
-    rules:
-      - alert: QuorateApplyBehind
-        expr: |
-          etcd_server_proposals_committed_total{job="quorate-member"}
-            - etcd_server_proposals_applied_total{job="quorate-member"} > 5000
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is slow to apply committed entries.
-          description: '{{ $value }} committed entries are waiting to be applied, so its reads are delayed or stale. Check its CPU.'
-          runbook_url: docs/runbook.md#quorateapplybehind
-      - alert: QuoratePeerBehind
-        expr: |
-          max by (namespace, cluster, peer) (
-            quorate_raft_last_index{job="quorate-member"}
-              - ignoring (peer) group_right () quorate_raft_peer_matched_index{job="quorate-member"}
-          ) > 10000
-        for: 10m
-        labels:
-          severity: warning
-        annotations:
-          summary: Member {{ $labels.peer }} of {{ $labels.namespace }}/{{ $labels.cluster }} is lagging behind the leader.
-          description: It is {{ $value }} log entries behind. Until it catches up, the cluster tolerates one failure fewer.
-          runbook_url: docs/runbook.md#quoratepeerbehind
   - name: quorate-resources
     rules:
       - alert: QuorateClockWrong
@@ -275,50 +216,21 @@ groups:
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has a slow disk.
           description: The 99th percentile WAL sync latency is {{ $value | humanizeDuration }}. Every write waits for a sync on a majority of the members.
           runbook_url: docs/runbook.md#quoratediskslow
-      - alert: QuorateDiskStalled
-        expr: |
-          histogram_quantile(0.99,
-            sum by (namespace, cluster, pod, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="quorate-member"}[5m]))
-          ) > 1
-        for: 10m
-        labels:
-          severity: critical
-        annotations:
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has a very slow disk.
-          description: The 99th percentile WAL sync latency is {{ $value | humanizeDuration }}, which exceeds the default election timeout. Move the member to a faster disk.
-          runbook_url: docs/runbook.md#quoratediskslow
-      # A sync that never ends is in no histogram. By default, the member exits after a minute.
-      - alert: QuorateDiskNotResponding
-        expr: |
-          quorate_disk_stalled{job="quorate-member"} == 1
-        for: 30s
-        labels:
-          severity: critical
-        annotations:
-          summary: The disk of member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} does not respond.
-          description: It has completed no write for 30 seconds. Writes need a majority of members with working disks, so stop no other member.
-          runbook_url: docs/runbook.md#quoratediskslow
       - alert: QuorateQuotaNearlyUsed
         expr: |
-          etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member"}
-            / (etcd_server_quota_backend_bytes{job="quorate-member"} > 0) > 0.95
-        for: 10m
-        labels:
-          severity: critical
-        annotations:
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its quota.
-          description: When the data in use reaches the quota, writes are rejected with NOSPACE. Compact the history, delete keys or raise the quota.
-          runbook_url: docs/runbook.md#quoratequotanearlyused
-      - alert: QuorateQuotaSoonUsed
-        expr: |
-          predict_linear(etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member"}[4h], 4 * 3600)
-            > (etcd_server_quota_backend_bytes{job="quorate-member"} > 0)
+          max by (namespace, cluster) (
+            etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member"} / (etcd_server_quota_backend_bytes{job="quorate-member"} > 0) > 0.95
+              or
+            etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member"} / etcd_server_quota_backend_bytes{job="quorate-member"}
+              and predict_linear(etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member"}[4h], 4 * 3600)
+                > (etcd_server_quota_backend_bytes{job="quorate-member"} > 0)
+          )
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} will reach its quota within four hours.
-          description: At the current growth rate, the data size will be {{ $value | humanize1024 }}B in four hours. Compact the history, delete keys or raise the quota.
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its quota.'
+          description: That is more than 95%, or the data will reach the quota within four hours. Writes are then rejected. Compact the history, delete keys or raise the quota.
           runbook_url: docs/runbook.md#quoratequotanearlyused
       - alert: QuorateMemoryNearlyUsed
         expr: |
@@ -327,22 +239,11 @@ groups:
           ) > 0.9
         for: 10m
         labels:
-          severity: critical
+          severity: warning
         annotations:
           summary: The keys and leases of {{ $labels.namespace }}/{{ $labels.cluster }} use {{ $value | humanizePercentage }} of their memory.
           description: At 100%, writes are rejected with NOSPACE. Raise the memory limit, or delete keys or leases and compact.
           runbook_url: docs/runbook.md#quoratememorynearlyused
-      - alert: QuorateVolumeFull
-        expr: |
-          quorate_volume_free_bytes{job="quorate-member"}
-            < quorate_volume_reserve_bytes{job="quorate-member"}
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has a full volume.
-          description: Only {{ $value | humanize1024 }}B is free. Writes are rejected with NOSPACE unless the other members have space. Expand the volume.
-          runbook_url: docs/runbook.md#quoratevolumefull
       - alert: QuorateVolumeNearlyFull
         expr: |
           quorate_volume_free_bytes{job="quorate-member"}
@@ -353,7 +254,7 @@ groups:
         annotations:
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has a nearly full volume.
           description: Only {{ $value | humanize1024 }}B is free, which is less than twice the reserve. Expand the volume before the member rejects writes with NOSPACE.
-          runbook_url: docs/runbook.md#quoratevolumefull
+          runbook_url: docs/runbook.md#quoratevolumenearlyfull
       - alert: QuorateHistoryDamaged
         expr: |
           quorate_history_damaged{job="quorate-member"} == 1
@@ -389,36 +290,21 @@ groups:
   # interval is 0 if backup is off.
   - name: quorate-backup
     rules:
-      # The range keeps an election from counting. Version 0.1.1 does not have this metric.
+      # The range keeps an election from counting. A base is due every day.
       - alert: QuorateBackupUnhealthy
         expr: |
-          max by (namespace, cluster) (max_over_time(quorate_backup_healthy{job="quorate-member"}[5m])) == 0
+          max by (namespace, cluster) (max_over_time(quorate_backup_healthy{job="quorate-member"}[2m])) == 0
             and on (namespace, cluster) quorate_backup_interval_seconds{job="quorate-member"} > 0
-            and on (namespace, cluster) etcd_server_has_leader{job="quorate-member"} == 1
-        for: 1h
+            and on (namespace, cluster) max_over_time(etcd_server_has_leader{job="quorate-member"}[2m]) == 1
+            or
+          time() - max by (namespace, cluster) (quorate_backup_base_timestamp_seconds{job="quorate-member"} > 0) > 2 * 86400
+        for: 10m
         labels:
           severity: warning
         annotations:
-          summary: The backup of {{ $labels.namespace }}/{{ $labels.cluster }} has not been healthy for one hour.
-          description: A restore may fail or need a choice of timeline, for example because another cluster uses the same URL. Run `quorate backup status` to see the cause.
+          summary: The backup of {{ $labels.namespace }}/{{ $labels.cluster }} does not work.
+          description: A restore would fail, lack recent writes or need a choice of timeline, or the latest base is two days old. Run `quorate backup status` to see the cause.
           runbook_url: docs/runbook.md#quoratebackupunhealthy
-      # A new leader reports revision 0 until it has reached the bucket.
-      - alert: QuorateBackupLagging
-        expr: |
-          max by (namespace, cluster) (
-            quorate_backup_lag_seconds{job="quorate-member"}
-              > (quorate_backup_interval_seconds{job="quorate-member"} > 0) + 300
-              or
-            quorate_backup_lag_seconds{job="quorate-member"} > 0
-              and quorate_backup_revision{job="quorate-member"} == 0
-          )
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: The backup of {{ $labels.namespace }}/{{ $labels.cluster }} is {{ $value | humanizeDuration }} behind.
-          description: Recent writes are not in the archive, and a restore would lose them. Run `quorate backup status` to see the cause.
-          runbook_url: docs/runbook.md#quoratebackuplagging
       - alert: QuorateBackupHoldHalfUsed
         expr: |
           max by (namespace, cluster) (
@@ -447,29 +333,6 @@ groups:
           summary: The archive of {{ $labels.namespace }}/{{ $labels.cluster }} has a new gap.
           description: The leader could not continue its timeline and has started another. The time between the two cannot be restored.
           runbook_url: docs/runbook.md#quoratebackupgap
-      # The range keeps an election from restarting the hour.
-      - alert: QuorateBackupNoBase
-        expr: |
-          max by (namespace, cluster) (quorate_backup_base_timestamp_seconds{job="quorate-member"}) == 0
-            and on (namespace, cluster) quorate_backup_interval_seconds{job="quorate-member"} > 0
-            and on (namespace, cluster) max_over_time(etcd_server_is_leader{job="quorate-member"}[5m]) == 1
-        for: 1h
-        labels:
-          severity: critical
-        annotations:
-          summary: The backup of {{ $labels.namespace }}/{{ $labels.cluster }} has had no base for one hour.
-          description: The current timeline cannot be restored until the leader has uploaded a base. Run `quorate backup status` to see the cause.
-          runbook_url: docs/runbook.md#quoratebackupnobase
-      - alert: QuorateBackupBaseOld
-        expr: |
-          time() - max by (namespace, cluster) (quorate_backup_base_timestamp_seconds{job="quorate-member"} > 0) > 2 * 86400
-        for: 1h
-        labels:
-          severity: warning
-        annotations:
-          summary: The latest base of {{ $labels.namespace }}/{{ $labels.cluster }} is {{ $value | humanizeDuration }} old.
-          description: A base is due at least once a day. Without a new one, a restore takes longer and expired objects are not deleted.
-          runbook_url: docs/runbook.md#quoratebackupbaseold
       # Pruning follows each base, so a day can pass between two attempts.
       - alert: QuorateBackupPruneFailing
         expr: |

@@ -60,62 +60,40 @@ tests:
       - expr: sum by (alertname, cluster) (max_over_time(ALERTS{alertstate="firing"}[3h]))
         eval_time: 3h
         exp_samples: []
-  - name: a lag of one long interval is normal
-    interval: 1m
-    input_series:
-      - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '3600x120'
-      - series: 'quorate_backup_lag_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '0+60x60 0+60x59'
-    promql_expr_test:
-      - expr: sum by (alertname, cluster) (max_over_time(ALERTS{alertstate="firing"}[2h]))
-        eval_time: 2h
-        exp_samples: []
   - name: the bucket is down for 20 minutes
     interval: 1m
     input_series:
       - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '5x40'
-      - series: 'quorate_backup_lag_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '0x40'
-      - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '5x40'
-      - series: 'quorate_backup_lag_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '0+60x20 3x19'
+        values: '5x60'
+      - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x60'
+      - series: 'quorate_backup_healthy{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x5 0x19 1x30'
     promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 10m
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 15m
         exp_samples: []
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 11m
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 20m
         exp_samples:
-          - {labels: '{alertname="QuorateBackupLagging", cluster="orders"}', value: 1}
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 21m
+          - {labels: '{alertname="QuorateBackupUnhealthy"}', value: 1}
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 27m
         exp_samples: []
   - name: the leader changes after 8 minutes of an outage of 20 minutes
     interval: 1m
     input_series:
       - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '5x40'
-      - series: 'quorate_backup_lag_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '0+60x8 0x31'
-      - series: 'quorate_backup_revision{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '70x8 0x31'
-      - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '5x40'
-      - series: 'quorate_backup_lag_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '0x8 30+60x11 3x19'
-      - series: 'quorate_backup_revision{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '0x20 90x19'
+        values: '5x60'
+      - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x13 0 1x40'
+      - series: 'quorate_backup_healthy{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x5 0x19 1x30'
     promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 11m
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 20m
         exp_samples:
-          - {labels: '{alertname="QuorateBackupLagging", cluster="orders"}', value: 1}
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 21m
-        exp_samples: []
+          - {labels: '{alertname="QuorateBackupUnhealthy"}', value: 1}
   - name: a follower holds more than half of its limit
     interval: 1m
     input_series:
@@ -168,32 +146,6 @@ tests:
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 161m
         exp_samples: []
-  - name: there is no base an hour after backup was enabled, despite an election
-    interval: 1m
-    input_series:
-      - series: 'etcd_server_is_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '1x49 0x70'
-      - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '0x29 5x90'
-      - series: 'quorate_backup_base_timestamp_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '0x120'
-      - series: 'etcd_server_is_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '0x51 1x68'
-      - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '0x29 5x90'
-      - series: 'quorate_backup_base_timestamp_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '0x99 6000x20'
-    promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 89m
-        exp_samples: []
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 91m
-        exp_samples:
-          - {labels: '{alertname="QuorateBackupNoBase", cluster="orders"}', value: 1}
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 101m
-        exp_samples: []
   - name: a follower reports no base while the leader is not scraped
     interval: 1m
     input_series:
@@ -218,12 +170,12 @@ tests:
         values: '0x3010'
     promql_expr_test:
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 48h30m
+        eval_time: 48h5m
         exp_samples: []
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 49h30m
         exp_samples:
-          - {labels: '{alertname="QuorateBackupBaseOld", cluster="orders"}', value: 1}
+          - {labels: '{alertname="QuorateBackupUnhealthy", cluster="orders"}', value: 1}
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 50h5m
         exp_samples: []
@@ -250,6 +202,8 @@ tests:
   - name: a standby of an idle source is quiet, also when its pod restarts
     interval: 1m
     input_series:
+      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x120'
       - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
         values: '1x120'
       - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
@@ -284,6 +238,8 @@ tests:
   - name: a promoted standby has no leader
     interval: 1m
     input_series:
+      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x60'
       - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
         values: '0x30'
       - series: 'quorate_backup_standby_lag_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
@@ -295,7 +251,7 @@ tests:
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 17m
         exp_samples:
-          - {labels: '{alertname="QuorateNoLeader", cluster="orders"}', value: 1}
+          - {labels: '{alertname="QuorateNotAvailable", cluster="orders"}', value: 1}
   - name: an unhealthy backup and a wrong clock fire when they last
     interval: 1m
     input_series:
@@ -304,7 +260,7 @@ tests:
       - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
         values: '5x180'
       - series: 'quorate_backup_healthy{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '1x9 0x29 1x19 0x120'
+        values: '1x9 0x9 1x39 0x120'
       - series: 'quorate_clock_skew_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
         values: '0x9 -3600x1 0x47 -3600x120'
     promql_expr_test:

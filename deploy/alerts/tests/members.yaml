@@ -22,16 +22,6 @@ tests:
         values: '0+6000x600'
       - series: 'etcd_server_request_duration_seconds_bucket{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", type="Put", success="true", le="+Inf"}'
         values: '0+6000x600'
-      - series: 'etcd_server_proposals_failed_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '0+60x600'
-      - series: 'quorate_server_refused_overload_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '0+1x600'
-      - series: 'etcd_server_proposals_committed_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '100+6000x600'
-      - series: 'etcd_server_proposals_applied_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '0+6000x600'
-      - series: 'quorate_raft_last_index{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '100+6000x600'
       - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", le="0.032"}'
         values: '0+6000x600'
       - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", le="+Inf"}'
@@ -64,16 +54,6 @@ tests:
         values: '0+6000x600'
       - series: 'etcd_server_request_duration_seconds_bucket{job="quorate-member", namespace="data", cluster="orders", pod="orders-1", type="Put", success="true", le="+Inf"}'
         values: '0+6000x600'
-      - series: 'etcd_server_proposals_failed_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '0+60x600'
-      - series: 'quorate_server_refused_overload_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '0+1x600'
-      - series: 'etcd_server_proposals_committed_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '100+6000x600'
-      - series: 'etcd_server_proposals_applied_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '0+6000x600'
-      - series: 'quorate_raft_last_index{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '100+6000x600'
       - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="quorate-member", namespace="data", cluster="orders", pod="orders-1", le="0.032"}'
         values: '0+6000x600'
       - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="quorate-member", namespace="data", cluster="orders", pod="orders-1", le="+Inf"}'
@@ -106,16 +86,6 @@ tests:
         values: '0+6000x600'
       - series: 'etcd_server_request_duration_seconds_bucket{job="quorate-member", namespace="data", cluster="orders", pod="orders-2", type="Put", success="true", le="+Inf"}'
         values: '0+6000x600'
-      - series: 'etcd_server_proposals_failed_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-2"}'
-        values: '0+60x600'
-      - series: 'quorate_server_refused_overload_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-2"}'
-        values: '0+1x600'
-      - series: 'etcd_server_proposals_committed_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-2"}'
-        values: '100+6000x600'
-      - series: 'etcd_server_proposals_applied_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-2"}'
-        values: '0+6000x600'
-      - series: 'quorate_raft_last_index{job="quorate-member", namespace="data", cluster="orders", pod="orders-2"}'
-        values: '100+6000x600'
       - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="quorate-member", namespace="data", cluster="orders", pod="orders-2", le="0.032"}'
         values: '0+6000x600'
       - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="quorate-member", namespace="data", cluster="orders", pod="orders-2", le="+Inf"}'
@@ -132,10 +102,6 @@ tests:
         values: '5000000000x600'
       - series: 'quorate_volume_reserve_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-2"}'
         values: '268435456x600'
-      - series: 'quorate_raft_peer_matched_index{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", peer="a"}'
-        values: '0+6000x600'
-      - series: 'quorate_raft_peer_matched_index{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", peer="b"}'
-        values: '0+6000x600'
     promql_expr_test:
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 1h
@@ -143,59 +109,89 @@ tests:
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 10h
         exp_samples: []
-  - name: one member of three is down
+  - name: a member that is down raises one warning, although the verdict names it too
     interval: 1m
     input_series:
       - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '1x60'
-      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
         values: '1x60'
       - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-2"}'
         values: '1x5 0x30 1x25'
-    promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 14m
-        exp_samples: []
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 17m
-        exp_samples:
-          - {labels: '{alertname="QuorateMemberDown", cluster="orders"}', value: 1}
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 38m
-        exp_samples: []
-  - name: two members of three are down
-    interval: 1m
-    input_series:
-      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+      - series: 'quorate_cluster_health{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", verdict="degraded"}'
         values: '1x60'
-      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '1x5 0x30'
-      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-2"}'
-        values: '1x5 0x30'
+      - series: 'quorate_cluster_failures_tolerated{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x60'
+      - series: 'quorate_cluster_member_fault{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", member="orders-2", reason="unreachable"}'
+        values: '_x6 1x30 stale'
     promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 7m
-        exp_samples: []
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
         eval_time: 10m
+        exp_samples: []
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 12m
         exp_samples:
-          - {labels: '{alertname="QuorateInsufficientMembers", cluster="orders"}', value: 1}
-  - name: two of four are down, which leaves no majority
+          - {labels: '{alertname="QuorateMemberDown", pod="orders-2"}', value: 1}
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: []
+  - name: a member that Prometheus cannot scrape raises a warning
     interval: 1m
     input_series:
       - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
         values: '1x60'
-      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '1x60'
       - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-2"}'
         values: '0x60'
-      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-3"}'
-        values: '0x60'
+      - series: 'quorate_cluster_health{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", verdict="healthy"}'
+        values: '1x60'
     promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 5m
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 6m
         exp_samples:
-          - {labels: '{alertname="QuorateInsufficientMembers", cluster="orders"}', value: 1}
+          - {labels: '{alertname="QuorateMemberDown", pod="orders-2"}', value: 1}
+  - name: a lost quorum pages once, although requests fail too
+    interval: 1m
+    input_series:
+      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x60'
+      - series: 'quorate_cluster_health{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", verdict="healthy"}'
+        values: '1x5 0x20 1x30'
+      - series: 'quorate_cluster_health{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", verdict="unavailable"}'
+        values: '0x5 1x20 0x30'
+      - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x5 0x20 1x30'
+      - series: 'grpc_server_handled_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", grpc_service="etcdserverpb.KV", grpc_method="Put", grpc_code="Unavailable"}'
+        values: '0x5 0+600x20 12000x30'
+    promql_expr_test:
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: []
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="QuorateNotAvailable"}', value: 1}
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="QuorateNotAvailable"}', value: 1}
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 28m
+        exp_samples: []
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 32m
+        exp_samples: []
+  - name: a cluster pages if no member knows its health, even with a leader
+    interval: 1m
+    input_series:
+      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x60'
+      - series: 'quorate_cluster_health{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", verdict="unknown"}'
+        values: '1x60'
+      - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x60'
+    promql_expr_test:
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="QuorateNotAvailable"}', value: 1}
   - name: an unhealthy etcd in another job raises no alert
     interval: 1m
     input_series:
@@ -217,12 +213,6 @@ tests:
         values: '0+9x60'
       - series: 'etcd_server_request_duration_seconds_bucket{job="etcd", namespace="data", cluster="orders", pod="etcd-0", type="Put", le="+Inf"}'
         values: '0+9x60'
-      - series: 'etcd_server_proposals_failed_total{job="etcd", namespace="data", cluster="orders", pod="etcd-0"}'
-        values: '0+600x60'
-      - series: 'etcd_server_proposals_committed_total{job="etcd", namespace="data", cluster="orders", pod="etcd-0"}'
-        values: '90000x60'
-      - series: 'etcd_server_proposals_applied_total{job="etcd", namespace="data", cluster="orders", pod="etcd-0"}'
-        values: '0x60'
       - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", namespace="data", cluster="orders", pod="etcd-0", le="1.024"}'
         values: '0x60'
       - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", namespace="data", cluster="orders", pod="etcd-0", le="2.048"}'
@@ -241,43 +231,57 @@ tests:
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples: []
-  - name: no member has a leader
+  - name: members before 0.4.0 page when they lose their leader or reject writes
     interval: 1m
     input_series:
+      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x60'
       - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '1x5 0x20'
-      - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '1x5 0x20'
-      - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-2"}'
-        values: '1x5 0x20'
+        values: '1x10 0x10 1x30'
+      - series: 'quorate_server_shortage{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", resource="quota"}'
+        values: '0x30 1x30'
     promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 5m
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 10m
         exp_samples: []
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples:
+          - {labels: '{alertname="QuorateNotAvailable"}', value: 1}
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: []
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 33m
+        exp_samples:
+          - {labels: '{alertname="QuorateOutOfSpace"}', value: 1}
+  - name: a member that is cut off is named, and those that it blames are not
+    interval: 1m
+    input_series:
+      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x60'
+      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-2"}'
+        values: '1x60'
+      - series: 'quorate_cluster_health{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", verdict="degraded"}'
+        values: '1x60'
+      - series: 'quorate_cluster_failures_tolerated{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x60'
+      - series: 'quorate_cluster_member_fault{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", member="orders-2", reason="cut-off"}'
+        values: '1x2 stale'
+      - series: 'quorate_cluster_member_fault{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", member="orders-2", reason="behind"}'
+        values: '_x3 1x30'
+      - series: 'quorate_cluster_health{job="quorate-member", namespace="data", cluster="orders", pod="orders-2", verdict="unavailable"}'
+        values: '1x60'
+      - series: 'quorate_cluster_member_fault{job="quorate-member", namespace="data", cluster="orders", pod="orders-2", member="orders-0", reason="unreachable"}'
+        values: '1x60'
+    promql_expr_test:
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
         eval_time: 6m
-        exp_samples: []
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 8m
         exp_samples:
-          - {labels: '{alertname="QuorateNoLeader", cluster="orders"}', value: 1}
-  - name: one member is cut off
-    interval: 1m
-    input_series:
-      - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '1x60'
-      - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '1x60'
-      - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-2"}'
-        values: '1x5 0x30'
-    promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 9m
-        exp_samples: []
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 12m
-        exp_samples:
-          - {labels: '{alertname="QuorateMemberIsolated", cluster="orders"}', value: 1}
+          - {labels: '{alertname="QuorateMemberDown", pod="orders-2"}', value: 1}
   - name: one election is normal
     interval: 1m
     input_series:
@@ -396,66 +400,6 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="QuorateRequestsSlow", cluster="orders"}', value: 1}
-  - name: proposals fail
-    interval: 1m
-    input_series:
-      - series: 'etcd_server_proposals_failed_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '0+600x60'
-    promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 10m
-        exp_samples: []
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 40m
-        exp_samples:
-          - {labels: '{alertname="QuorateProposalsFailing", cluster="orders"}', value: 1}
-  - name: a member rejects requests
-    interval: 1m
-    input_series:
-      - series: 'quorate_server_refused_overload_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '0+600x60'
-    promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 8m
-        exp_samples: []
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 20m
-        exp_samples:
-          - {labels: '{alertname="QuorateOverloaded", cluster="orders"}', value: 1}
-  - name: a member applies too slowly
-    interval: 1m
-    input_series:
-      - series: 'etcd_server_proposals_committed_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '20000x60'
-      - series: 'etcd_server_proposals_applied_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '10000x60'
-    promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 4m
-        exp_samples: []
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 6m
-        exp_samples:
-          - {labels: '{alertname="QuorateApplyBehind", cluster="orders"}', value: 1}
-  - name: a peer does not catch up
-    interval: 1m
-    input_series:
-      - series: 'quorate_raft_last_index{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
-        values: '50000x60'
-      - series: 'quorate_raft_last_index{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '50000x60'
-      - series: 'quorate_raft_peer_matched_index{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", peer="a"}'
-        values: '50000x60'
-      - series: 'quorate_raft_peer_matched_index{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", peer="b"}'
-        values: '10000x60'
-    promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 9m
-        exp_samples: []
-      - expr: sum by (alertname, peer) (ALERTS{alertstate="firing"})
-        eval_time: 11m
-        exp_samples:
-          - {labels: '{alertname="QuoratePeerBehind", peer="b"}', value: 1}
   - name: the slowest syncs take 0.8 s
     interval: 1m
     input_series:
@@ -475,26 +419,6 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="QuorateDiskSlow", cluster="orders"}', value: 1}
-  - name: the slowest syncs take 1.5 s
-    interval: 1m
-    input_series:
-      - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", le="0.512"}'
-        values: '0+98x60'
-      - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", le="1.024"}'
-        values: '0+98x60'
-      - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", le="2.048"}'
-        values: '0+100x60'
-      - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", le="+Inf"}'
-        values: '0+100x60'
-    promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 9m
-        exp_samples: []
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 20m
-        exp_samples:
-          - {labels: '{alertname="QuorateDiskSlow", cluster="orders"}', value: 1}
-          - {labels: '{alertname="QuorateDiskStalled", cluster="orders"}', value: 1}
   - name: the history reaches its quota
     interval: 1m
     input_series:
@@ -524,7 +448,7 @@ tests:
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 2h30m
         exp_samples:
-          - {labels: '{alertname="QuorateQuotaSoonUsed", cluster="orders"}', value: 1}
+          - {labels: '{alertname="QuorateQuotaNearlyUsed", cluster="orders"}', value: 1}
   - name: the keys fill the memory
     interval: 1m
     input_series:
@@ -558,7 +482,6 @@ tests:
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 80m
         exp_samples:
-          - {labels: '{alertname="QuorateVolumeFull", cluster="orders"}', value: 1}
           - {labels: '{alertname="QuorateVolumeNearlyFull", cluster="orders"}', value: 1}
   - name: a member without a quota raises no quota alert
     interval: 1m
@@ -614,24 +537,26 @@ tests:
         eval_time: 12m
         exp_samples:
           - {labels: '{alertname="QuorateFilesRunOut", cluster="orders"}', value: 1}
-  - name: an alarm stays raised, the quota is full, and a disk does not respond
+  - name: a full quota pages once for all members
     interval: 1m
     input_series:
-      - series: 'etcd_debugging_server_alarms{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", alarm_type="NOSPACE"}'
-        values: '1x10'
+      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x60'
+      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '1x60'
+      - series: 'quorate_cluster_health{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", verdict="no-space"}'
+        values: '1x60'
+      - series: 'quorate_cluster_health{job="quorate-member", namespace="data", cluster="orders", pod="orders-1", verdict="no-space"}'
+        values: '1x60'
       - series: 'quorate_server_shortage{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", resource="quota"}'
-        values: '1x10'
-      - series: 'quorate_server_shortage{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", resource="volume"}'
-        values: '0x10'
-      - series: 'quorate_disk_stalled{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
-        values: '1x10'
+        values: '1x60'
+      - series: 'etcd_debugging_server_alarms{job="quorate-member", namespace="data", cluster="orders", pod="orders-1", alarm_type="NOSPACE"}'
+        values: '1x60'
     promql_expr_test:
-      - expr: sum by (alertname, alarm_type, resource, pod) (ALERTS{alertstate="firing"})
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
         eval_time: 2m
         exp_samples:
-          - {labels: '{alertname="QuorateAlarmRaised", alarm_type="NOSPACE"}', value: 1}
-          - {labels: '{alertname="QuorateOutOfSpace", resource="quota", pod="orders-0"}', value: 1}
-          - {labels: '{alertname="QuorateDiskNotResponding", pod="orders-1"}', value: 1}
+          - {labels: '{alertname="QuorateOutOfSpace"}', value: 1}
   - name: only unplanned leader changes are flapping
     interval: 1m
     input_series:

@@ -64,21 +64,19 @@ tests:
         eval_time: 8m
         exp_samples:
           - {labels: '{alertname="QuorateQuorumLost", cluster="orders"}', value: 1}
-  - name: a cluster does not serve
+  - name: the operator leaves the outage of scraped members to their own alert
     interval: 1m
     input_series:
       - series: 'up{job="quorate-operator"}'
-        values: '1x600'
-      - series: 'quorate_operator_cluster_available{namespace="data", cluster="orders"}'
-        values: '1x5 0x30'
+        values: '1x60'
+      - series: 'quorate_operator_cluster_has_quorum{namespace="data", cluster="orders"}'
+        values: '0x60'
+      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x60'
     promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 15m
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 20m
         exp_samples: []
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 17m
-        exp_samples:
-          - {labels: '{alertname="QuorateNotAvailable", cluster="orders"}', value: 1}
   - name: a member is not ready
     interval: 1m
     input_series:
@@ -96,32 +94,6 @@ tests:
         eval_time: 11m
         exp_samples:
           - {labels: '{alertname="QuorateMembersNotReady", cluster="orders"}', value: 1}
-  - name: a learner is promoted in time
-    interval: 1m
-    input_series:
-      - series: 'up{job="quorate-operator"}'
-        values: '1x600'
-      - series: 'quorate_operator_cluster_learners{namespace="data", cluster="orders"}'
-        values: '1x15 0x60'
-    promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 25m
-        exp_samples: []
-  - name: a learner is stuck
-    interval: 1m
-    input_series:
-      - series: 'up{job="quorate-operator"}'
-        values: '1x600'
-      - series: 'quorate_operator_cluster_learners{namespace="data", cluster="orders"}'
-        values: '1x60'
-    promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 19m
-        exp_samples: []
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 21m
-        exp_samples:
-          - {labels: '{alertname="QuorateLearnerStuck", cluster="orders"}', value: 1}
   - name: an operation takes too long
     interval: 1m
     input_series:
@@ -288,7 +260,7 @@ tests:
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 11m
         exp_samples:
-          - {labels: '{alertname="QuorateOperatorNotLeading"}', value: 1}
+          - {labels: '{alertname="QuorateOperatorDown"}', value: 1}
   - name: reconciliations fail
     interval: 1m
     input_series:
@@ -304,25 +276,6 @@ tests:
         eval_time: 22m
         exp_samples:
           - {labels: '{alertname="QuorateReconcileErrors"}', value: 1}
-  - name: reconciliations are slow
-    interval: 1m
-    input_series:
-      - series: 'up{job="quorate-operator"}'
-        values: '1x600'
-      - series: 'quorate_operator_reconcile_duration_seconds_bucket{le="10"}'
-        values: '0+10x60'
-      - series: 'quorate_operator_reconcile_duration_seconds_bucket{le="30"}'
-        values: '0+20x60'
-      - series: 'quorate_operator_reconcile_duration_seconds_bucket{le="+Inf"}'
-        values: '0+20x60'
-    promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 10m
-        exp_samples: []
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 20m
-        exp_samples:
-          - {labels: '{alertname="QuorateReconcileSlow"}', value: 1}
   - name: a hibernated cluster raises no alert
     interval: 1m
     input_series:
@@ -342,48 +295,6 @@ tests:
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 9h
         exp_samples: []
-  - name: a certificate with eight days left is quiet
-    interval: 1m
-    input_series:
-      - series: 'up{job="quorate-operator"}'
-        values: '1x600'
-      - series: 'quorate_operator_cluster_certificate_expiry_seconds{namespace="data", cluster="orders", certificate="peer"}'
-        values: '691200x60'
-    promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 20m
-        exp_samples: []
-  - name: a certificate is about to expire
-    interval: 1m
-    input_series:
-      - series: 'up{job="quorate-operator"}'
-        values: '1x600'
-      - series: 'quorate_operator_cluster_certificate_expiry_seconds{namespace="data", cluster="orders", certificate="peer"}'
-        values: '600000x60'
-    promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 9m
-        exp_samples: []
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 15m
-        exp_samples:
-          - {labels: '{alertname="QuorateCertificateExpires", cluster="orders"}', value: 1}
-  - name: a certificate expires within a day
-    interval: 1m
-    input_series:
-      - series: 'up{job="quorate-operator"}'
-        values: '1x600'
-      - series: 'quorate_operator_cluster_certificate_expiry_seconds{namespace="data", cluster="orders", certificate="peer"}'
-        values: '80000x60'
-    promql_expr_test:
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 9m
-        exp_samples: []
-      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 15m
-        exp_samples:
-          - {labels: '{alertname="QuorateCertificateExpires", cluster="orders"}', value: 1}
-          - {labels: '{alertname="QuorateCertificateExpiresSoon", cluster="orders"}', value: 1}
   - name: a rolling update finishes
     interval: 1m
     input_series:
@@ -464,7 +375,6 @@ tests:
         eval_time: 105m
         exp_samples:
           - {labels: '{alertname="QuorateMembersNotReady", cluster="orders"}', value: 1}
-          - {labels: '{alertname="QuorateNotAvailable", cluster="orders"}', value: 1}
   - name: one keyspace is never ready for changing reasons, and another is suspended
     interval: 1m
     input_series:

@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest aa23d4db9dcdc824. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest d317d162692cbad4. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -79,58 +79,57 @@ spec:
       rules:
       - alert: QuorateMemberDown
         annotations:
-          description: Prometheus has been unable to scrape {{ $labels.pod }} for 10 minutes.
-            The cluster keeps serving while a majority is up.
+          description: The cluster tolerates one failure fewer if it is a voter. `quorate
+            status` gives the reason. Stop no other member.
           runbook_url: docs/runbook.md#quoratememberdown
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} is down.
+            }} is down, or does not serve.
         expr: |
-          up{job="quorate-member"} == 0
-        for: 10m
+          max by (namespace, cluster, pod) (
+            label_replace(
+              max_over_time(quorate_cluster_member_fault{job="quorate-member"}[1m])
+                and on (namespace, cluster, pod) quorate_cluster_failures_tolerated{job="quorate-member"},
+              "pod", "$1", "member", "(.*)"
+            )
+              or on (namespace, cluster)
+            1 - up{job="quorate-member"} > 0
+          )
+        for: 5m
         labels:
           severity: warning
-      - alert: QuorateInsufficientMembers
+      - alert: QuorateNotAvailable
         annotations:
-          description: The number of voters that are up is {{ $value }}. Writes and linearizable
-            reads fail until a majority is back.
-          runbook_url: docs/runbook.md#quorateinsufficientmembers
-          summary: Fewer than a majority of the members of {{ $labels.namespace }}/{{
-            $labels.cluster }} are up.
+          description: For one minute, no member has confirmed that the cluster serves.
+            `quorate status` gives the reason. Do not delete any PVC or data directory.
+          runbook_url: docs/runbook.md#quoratenotavailable
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} is not available.'
         expr: |
-          sum by (namespace, cluster) (up{job="quorate-member"} unless etcd_server_is_learner{job="quorate-member"} == 1)
-            < floor((
-              max by (namespace, cluster) (quorate_members{job="quorate-member", role="voter"} > 0)
-                or count by (namespace, cluster) (up{job="quorate-member"})
-            ) / 2) + 1
-        for: 3m
-        labels:
-          severity: critical
-      - alert: QuorateNoLeader
-        annotations:
-          description: No reachable member has had a leader for one minute. Writes and
-            linearizable reads fail. Check the members and the network between them.
-          runbook_url: docs/runbook.md#quoratenoleader
-          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has no leader.'
-        expr: |
-          max by (namespace, cluster) (etcd_server_has_leader{job="quorate-member"}) == 0
+          group by (namespace, cluster) (up{job="quorate-member"})
+            unless on (namespace, cluster) quorate_cluster_health{job="quorate-member", verdict=~"healthy|degraded|no-space"} == 1
+            unless on (namespace, cluster) (
+              etcd_server_has_leader{job="quorate-member"} == 1 unless ignoring (verdict) quorate_cluster_health{job="quorate-member"}
+            )
             unless on (namespace, cluster) max_over_time(quorate_backup_standby_lag_seconds{job="quorate-member"}[5m]) > 0
         for: 1m
         labels:
           severity: critical
-      - alert: QuorateMemberIsolated
+      - alert: QuorateOutOfSpace
         annotations:
-          description: The member cannot reach its peers, or it was removed from the cluster.
-            Its clients get errors.
-          runbook_url: docs/runbook.md#quoratememberisolated
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} has no leader, but other members do.
+          description: Reads and deletes still work. `quorate status` says whether the
+            quota, a volume or the memory is full.
+          runbook_url: docs/runbook.md#quorateoutofspace
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} rejects writes, because
+            it is out of space.'
         expr: |
-          etcd_server_has_leader{job="quorate-member"} == 0
-            and on (namespace, cluster)
-          max by (namespace, cluster) (etcd_server_has_leader{job="quorate-member"}) == 1
-        for: 5m
+          group by (namespace, cluster) (
+            quorate_cluster_health{job="quorate-member", verdict="no-space"} == 1
+              or
+            (quorate_server_shortage{job="quorate-member"} == 1 or etcd_debugging_server_alarms{job="quorate-member"} == 1)
+              unless on (namespace, cluster, pod) quorate_cluster_health{job="quorate-member"}
+          )
+        for: 1m
         labels:
-          severity: warning
+          severity: critical
       - alert: QuorateLeaderFlapping
         annotations:
           description: The leader has changed {{ $value | humanize }} times in 15 minutes.
@@ -178,6 +177,7 @@ spec:
               rate(grpc_server_handled_total{job="quorate-member"}[5m])
             )
             > 0.01
+            unless on (namespace, cluster) max_over_time(ALERTS{alertname=~"QuorateNotAvailable|QuorateOutOfSpace"}[5m])
         for: 10m
         labels:
           severity: warning
@@ -198,31 +198,8 @@ spec:
               rate(grpc_server_handled_total{job="quorate-member"}[5m])
             )
             > 0.05
+            unless on (namespace, cluster) max_over_time(ALERTS{alertname=~"QuorateNotAvailable|QuorateOutOfSpace"}[5m])
         for: 5m
-        labels:
-          severity: critical
-      - alert: QuorateAlarmRaised
-        annotations:
-          description: The cluster rejects writes until you remove the cause and run `quorate
-            alarm disarm`.
-          runbook_url: docs/runbook.md#quoratealarmraised
-          summary: The {{ $labels.alarm_type }} alarm is raised in {{ $labels.namespace
-            }}/{{ $labels.cluster }}.
-        expr: |
-          max by (namespace, cluster, alarm_type) (etcd_debugging_server_alarms{job="quorate-member"}) == 1
-        for: 1m
-        labels:
-          severity: critical
-      - alert: QuorateOutOfSpace
-        annotations:
-          description: Reads and deletes still work. Delete keys and compact, or raise
-            the limit.
-          runbook_url: docs/runbook.md#quorateoutofspace
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} rejects writes because its {{ $labels.resource }} is full.
-        expr: |
-          quorate_server_shortage{job="quorate-member"} == 1
-        for: 1m
         labels:
           severity: critical
       - alert: QuorateRequestsSlow
@@ -236,61 +213,6 @@ spec:
           histogram_quantile(0.99,
             sum by (namespace, cluster, type, le) (rate(etcd_server_request_duration_seconds_bucket{job="quorate-member"}[5m]))
           ) > 0.15
-        for: 10m
-        labels:
-          severity: warning
-      - alert: QuorateProposalsFailing
-        annotations:
-          description: '{{ $value | humanize }} proposals per second time out or are rejected.
-            Check the leader and disk latency.'
-          runbook_url: docs/runbook.md#quorateproposalsfailing
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} is failing to commit writes.
-        expr: |
-          rate(etcd_server_proposals_failed_total{job="quorate-member"}[15m]) > 5
-        for: 15m
-        labels:
-          severity: warning
-      - alert: QuorateOverloaded
-        annotations:
-          description: It rejects {{ $value | humanize }} requests per second because
-            too many are in progress. Spread the clients over the members, or reduce the
-            load.
-          runbook_url: docs/runbook.md#quorateoverloaded
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} is overloaded.
-        expr: |
-          rate(quorate_server_refused_overload_total{job="quorate-member"}[5m]) > 1
-        for: 10m
-        labels:
-          severity: warning
-    - name: quorate-replication
-      rules:
-      - alert: QuorateApplyBehind
-        annotations:
-          description: '{{ $value }} committed entries are waiting to be applied, so its
-            reads are delayed or stale. Check its CPU.'
-          runbook_url: docs/runbook.md#quorateapplybehind
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} is slow to apply committed entries.
-        expr: |
-          etcd_server_proposals_committed_total{job="quorate-member"}
-            - etcd_server_proposals_applied_total{job="quorate-member"} > 5000
-        for: 5m
-        labels:
-          severity: warning
-      - alert: QuoratePeerBehind
-        annotations:
-          description: It is {{ $value }} log entries behind. Until it catches up, the
-            cluster tolerates one failure fewer.
-          runbook_url: docs/runbook.md#quoratepeerbehind
-          summary: Member {{ $labels.peer }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} is lagging behind the leader.
-        expr: |
-          max by (namespace, cluster, peer) (
-            quorate_raft_last_index{job="quorate-member"}
-              - ignoring (peer) group_right () quorate_raft_peer_matched_index{job="quorate-member"}
-          ) > 10000
         for: 10m
         labels:
           severity: warning
@@ -387,56 +309,22 @@ spec:
         for: 10m
         labels:
           severity: warning
-      - alert: QuorateDiskStalled
-        annotations:
-          description: The 99th percentile WAL sync latency is {{ $value | humanizeDuration
-            }}, which exceeds the default election timeout. Move the member to a faster
-            disk.
-          runbook_url: docs/runbook.md#quoratediskslow
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} has a very slow disk.
-        expr: |
-          histogram_quantile(0.99,
-            sum by (namespace, cluster, pod, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="quorate-member"}[5m]))
-          ) > 1
-        for: 10m
-        labels:
-          severity: critical
-      - alert: QuorateDiskNotResponding
-        annotations:
-          description: It has completed no write for 30 seconds. Writes need a majority
-            of members with working disks, so stop no other member.
-          runbook_url: docs/runbook.md#quoratediskslow
-          summary: The disk of member {{ $labels.pod }} of {{ $labels.namespace }}/{{
-            $labels.cluster }} does not respond.
-        expr: |
-          quorate_disk_stalled{job="quorate-member"} == 1
-        for: 30s
-        labels:
-          severity: critical
       - alert: QuorateQuotaNearlyUsed
         annotations:
-          description: When the data in use reaches the quota, writes are rejected with
-            NOSPACE. Compact the history, delete keys or raise the quota.
+          description: That is more than 95%, or the data will reach the quota within
+            four hours. Writes are then rejected. Compact the history, delete keys or
+            raise the quota.
           runbook_url: docs/runbook.md#quoratequotanearlyused
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} uses {{ $value | humanizePercentage }} of its quota.
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value | humanizePercentage
+            }} of its quota.'
         expr: |
-          etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member"}
-            / (etcd_server_quota_backend_bytes{job="quorate-member"} > 0) > 0.95
-        for: 10m
-        labels:
-          severity: critical
-      - alert: QuorateQuotaSoonUsed
-        annotations:
-          description: At the current growth rate, the data size will be {{ $value | humanize1024
-            }}B in four hours. Compact the history, delete keys or raise the quota.
-          runbook_url: docs/runbook.md#quoratequotanearlyused
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} will reach its quota within four hours.
-        expr: |
-          predict_linear(etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member"}[4h], 4 * 3600)
-            > (etcd_server_quota_backend_bytes{job="quorate-member"} > 0)
+          max by (namespace, cluster) (
+            etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member"} / (etcd_server_quota_backend_bytes{job="quorate-member"} > 0) > 0.95
+              or
+            etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member"} / etcd_server_quota_backend_bytes{job="quorate-member"}
+              and predict_linear(etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member"}[4h], 4 * 3600)
+                > (etcd_server_quota_backend_bytes{job="quorate-member"} > 0)
+          )
         for: 10m
         labels:
           severity: warning
@@ -453,25 +341,12 @@ spec:
           ) > 0.9
         for: 10m
         labels:
-          severity: critical
-      - alert: QuorateVolumeFull
-        annotations:
-          description: Only {{ $value | humanize1024 }}B is free. Writes are rejected
-            with NOSPACE unless the other members have space. Expand the volume.
-          runbook_url: docs/runbook.md#quoratevolumefull
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} has a full volume.
-        expr: |
-          quorate_volume_free_bytes{job="quorate-member"}
-            < quorate_volume_reserve_bytes{job="quorate-member"}
-        for: 1m
-        labels:
-          severity: critical
+          severity: warning
       - alert: QuorateVolumeNearlyFull
         annotations:
           description: Only {{ $value | humanize1024 }}B is free, which is less than twice
             the reserve. Expand the volume before the member rejects writes with NOSPACE.
-          runbook_url: docs/runbook.md#quoratevolumefull
+          runbook_url: docs/runbook.md#quoratevolumenearlyfull
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
             }} has a nearly full volume.
         expr: |
@@ -521,35 +396,19 @@ spec:
       rules:
       - alert: QuorateBackupUnhealthy
         annotations:
-          description: A restore may fail or need a choice of timeline, for example because
-            another cluster uses the same URL. Run `quorate backup status` to see the
+          description: A restore would fail, lack recent writes or need a choice of timeline,
+            or the latest base is two days old. Run `quorate backup status` to see the
             cause.
           runbook_url: docs/runbook.md#quoratebackupunhealthy
-          summary: The backup of {{ $labels.namespace }}/{{ $labels.cluster }} has not
-            been healthy for one hour.
+          summary: The backup of {{ $labels.namespace }}/{{ $labels.cluster }} does not
+            work.
         expr: |
-          max by (namespace, cluster) (max_over_time(quorate_backup_healthy{job="quorate-member"}[5m])) == 0
+          max by (namespace, cluster) (max_over_time(quorate_backup_healthy{job="quorate-member"}[2m])) == 0
             and on (namespace, cluster) quorate_backup_interval_seconds{job="quorate-member"} > 0
-            and on (namespace, cluster) etcd_server_has_leader{job="quorate-member"} == 1
-        for: 1h
-        labels:
-          severity: warning
-      - alert: QuorateBackupLagging
-        annotations:
-          description: Recent writes are not in the archive, and a restore would lose
-            them. Run `quorate backup status` to see the cause.
-          runbook_url: docs/runbook.md#quoratebackuplagging
-          summary: The backup of {{ $labels.namespace }}/{{ $labels.cluster }} is {{ $value
-            | humanizeDuration }} behind.
-        expr: |
-          max by (namespace, cluster) (
-            quorate_backup_lag_seconds{job="quorate-member"}
-              > (quorate_backup_interval_seconds{job="quorate-member"} > 0) + 300
-              or
-            quorate_backup_lag_seconds{job="quorate-member"} > 0
-              and quorate_backup_revision{job="quorate-member"} == 0
-          )
-        for: 5m
+            and on (namespace, cluster) max_over_time(etcd_server_has_leader{job="quorate-member"}[2m]) == 1
+            or
+          time() - max by (namespace, cluster) (quorate_backup_base_timestamp_seconds{job="quorate-member"} > 0) > 2 * 86400
+        for: 10m
         labels:
           severity: warning
       - alert: QuorateBackupHoldHalfUsed
@@ -581,32 +440,6 @@ spec:
             quorate_backup_gaps_total{job="quorate-member"} > 0
               and time() - process_start_time_seconds{job="quorate-member"} < 3600
           )
-        labels:
-          severity: warning
-      - alert: QuorateBackupNoBase
-        annotations:
-          description: The current timeline cannot be restored until the leader has uploaded
-            a base. Run `quorate backup status` to see the cause.
-          runbook_url: docs/runbook.md#quoratebackupnobase
-          summary: The backup of {{ $labels.namespace }}/{{ $labels.cluster }} has had
-            no base for one hour.
-        expr: |
-          max by (namespace, cluster) (quorate_backup_base_timestamp_seconds{job="quorate-member"}) == 0
-            and on (namespace, cluster) quorate_backup_interval_seconds{job="quorate-member"} > 0
-            and on (namespace, cluster) max_over_time(etcd_server_is_leader{job="quorate-member"}[5m]) == 1
-        for: 1h
-        labels:
-          severity: critical
-      - alert: QuorateBackupBaseOld
-        annotations:
-          description: A base is due at least once a day. Without a new one, a restore
-            takes longer and expired objects are not deleted.
-          runbook_url: docs/runbook.md#quoratebackupbaseold
-          summary: The latest base of {{ $labels.namespace }}/{{ $labels.cluster }} is
-            {{ $value | humanizeDuration }} old.
-        expr: |
-          time() - max by (namespace, cluster) (quorate_backup_base_timestamp_seconds{job="quorate-member"} > 0) > 2 * 86400
-        for: 1h
         labels:
           severity: warning
       - alert: QuorateBackupPruneFailing
@@ -687,21 +520,8 @@ spec:
         expr: |
           min by (namespace, cluster) (quorate_operator_cluster_has_quorum) == 0
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
+            unless on (namespace, cluster) up{job="quorate-member"}
         for: 1m
-        labels:
-          severity: critical
-      - alert: QuorateNotAvailable
-        annotations:
-          description: The condition Available is False. Run `kubectl describe kvc {{
-            $labels.cluster }} -n {{ $labels.namespace }}` to see the cause.
-          runbook_url: docs/runbook.md#quoratenotavailable
-          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has been unavailable
-            for 10 minutes.'
-        expr: |
-          min by (namespace, cluster) (quorate_operator_cluster_available) == 0
-            unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
-            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason=~"Standby|Hibernated"}
-        for: 10m
         labels:
           severity: critical
       - alert: QuorateMembersNotReady
@@ -715,6 +535,7 @@ spec:
           max by (namespace, cluster) (quorate_operator_cluster_members_ready)
             < max by (namespace, cluster) (quorate_operator_cluster_members_desired)
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
+            unless on (namespace, cluster) ALERTS{alertname=~"QuorateMemberDown|QuorateNotAvailable|QuorateQuorumLost"}
             unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason=~"Standby|Hibernated"}
         for: 10m
         labels:
@@ -729,18 +550,6 @@ spec:
         expr: |
           max by (namespace, cluster, reason) (quorate_operator_cluster_condition{type="Degraded", reason=~"SharedNode|SharedZone"}) == 1
         for: 30m
-        labels:
-          severity: warning
-      - alert: QuorateLearnerStuck
-        annotations:
-          description: The new member is not catching up with the leader, or the operator
-            is waiting for a healthy quorum.
-          runbook_url: docs/runbook.md#quoratelearnerstuck
-          summary: A learner of {{ $labels.namespace }}/{{ $labels.cluster }} has not
-            been promoted for 20 minutes.
-        expr: |
-          max by (namespace, cluster) (quorate_operator_cluster_learners) > 0
-        for: 20m
         labels:
           severity: warning
       - alert: QuorateOperationStalled
@@ -826,30 +635,6 @@ spec:
         for: 15m
         labels:
           severity: warning
-      - alert: QuorateCertificateExpires
-        annotations:
-          description: The certificate has not been renewed. The condition TLSReady says
-            why.
-          runbook_url: docs/runbook.md#quoratecertificateexpires
-          summary: The {{ $labels.certificate }} certificate of {{ $labels.namespace }}/{{
-            $labels.cluster }} expires in {{ $value | humanizeDuration }}.
-        expr: |
-          min by (namespace, cluster, certificate) (quorate_operator_cluster_certificate_expiry_seconds) < 7 * 86400
-        for: 10m
-        labels:
-          severity: warning
-      - alert: QuorateCertificateExpiresSoon
-        annotations:
-          description: After it expires, new connections fail. The condition TLSReady
-            says why it has not been renewed.
-          runbook_url: docs/runbook.md#quoratecertificateexpires
-          summary: The {{ $labels.certificate }} certificate of {{ $labels.namespace }}/{{
-            $labels.cluster }} expires in {{ $value | humanizeDuration }}.
-        expr: |
-          min by (namespace, cluster, certificate) (quorate_operator_cluster_certificate_expiry_seconds) < 86400
-        for: 10m
-        labels:
-          severity: critical
       - alert: QuorateVersionSkew
         annotations:
           description: The number of voters with an outdated version or pod template is
@@ -883,23 +668,12 @@ spec:
           description: Clusters keep serving, but scaling, updates, member replacement
             and certificate renewal have stopped.
           runbook_url: docs/runbook.md#quorateoperatordown
-          summary: The Quorate operator is down.
+          summary: No Quorate operator is running and holds the leader election Lease.
         expr: |
-          absent(up{job="quorate-operator"} == 1)
+          absent(up{job="quorate-operator"} == 1) or max(quorate_operator_leader) == 0
         for: 10m
         labels:
           severity: critical
-      - alert: QuorateOperatorNotLeading
-        annotations:
-          description: No cluster is reconciled. The operator cannot update the Lease,
-            or another installation holds it.
-          runbook_url: docs/runbook.md#quorateoperatornotleading
-          summary: No Quorate operator holds the leader election Lease.
-        expr: |
-          max(quorate_operator_leader) == 0
-        for: 10m
-        labels:
-          severity: warning
       - alert: QuorateReconcileErrors
         annotations:
           description: '{{ $value | humanize }} reconciliations per second fail with an
@@ -908,17 +682,6 @@ spec:
           summary: The Quorate operator is failing with {{ $labels.category }} errors.
         expr: |
           sum by (category) (rate(quorate_operator_reconcile_errors_total[5m])) > 0.05
-        for: 15m
-        labels:
-          severity: warning
-      - alert: QuorateReconcileSlow
-        annotations:
-          description: The 90th percentile reconcile duration is {{ $value | humanizeDuration
-            }}. Check for unresponsive members or a slow Kubernetes API server.
-          runbook_url: docs/runbook.md#quoratereconcileslow
-          summary: The Quorate operator is slow.
-        expr: |
-          histogram_quantile(0.9, sum by (le) (rate(quorate_operator_reconcile_duration_seconds_bucket[10m]))) > 10
         for: 15m
         labels:
           severity: warning

@@ -1,5 +1,5 @@
 # The NetworkPolicy for traffic to and from the operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest aa23d4db9dcdc824. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest d317d162692cbad4. Do not edit.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -6,10 +6,12 @@
 groups:
   - name: quorate-clusters
     rules:
+      # If Prometheus scrapes the members, QuorateNotAvailable reports the outage instead.
       - alert: QuorateQuorumLost
         expr: |
           min by (namespace, cluster) (quorate_operator_cluster_has_quorum) == 0
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
+            unless on (namespace, cluster) up{job="quorate-member"}
         for: 1m
         labels:
           severity: critical
@@ -17,23 +19,12 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has lost its quorum.'
           description: Fewer than a majority of the voters are healthy, so writes and linearizable reads fail. Bring the members back, and do not delete any PVC.
           runbook_url: docs/runbook.md#quoratequorumlost
-      - alert: QuorateNotAvailable
-        expr: |
-          min by (namespace, cluster) (quorate_operator_cluster_available) == 0
-            unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
-            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason=~"Standby|Hibernated"}
-        for: 10m
-        labels:
-          severity: critical
-        annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has been unavailable for 10 minutes.'
-          description: The condition Available is False. Run `kubectl describe kvc {{ $labels.cluster }} -n {{ $labels.namespace }}` to see the cause.
-          runbook_url: docs/runbook.md#quoratenotavailable
       - alert: QuorateMembersNotReady
         expr: |
           max by (namespace, cluster) (quorate_operator_cluster_members_ready)
             < max by (namespace, cluster) (quorate_operator_cluster_members_desired)
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
+            unless on (namespace, cluster) ALERTS{alertname=~"QuorateMemberDown|QuorateNotAvailable|QuorateQuorumLost"}
             unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason=~"Standby|Hibernated"}
         for: 10m
         labels:
@@ -52,16 +43,6 @@ groups:
           summary: The loss of one node or zone would end the quorum of {{ $labels.namespace }}/{{ $labels.cluster }}.
           description: Too many members run in one place. The condition Degraded names it, and the pods.
           runbook_url: docs/runbook.md#quoratemembersnotspread
-      - alert: QuorateLearnerStuck
-        expr: |
-          max by (namespace, cluster) (quorate_operator_cluster_learners) > 0
-        for: 20m
-        labels:
-          severity: warning
-        annotations:
-          summary: A learner of {{ $labels.namespace }}/{{ $labels.cluster }} has not been promoted for 20 minutes.
-          description: The new member is not catching up with the leader, or the operator is waiting for a healthy quorum.
-          runbook_url: docs/runbook.md#quoratelearnerstuck
       - alert: QuorateOperationStalled
         expr: |
           max by (namespace, cluster, type) (quorate_operator_cluster_operation_age_seconds{type!="Hibernate"}) > 1800
@@ -133,26 +114,6 @@ groups:
           summary: TLS is not ready on {{ $labels.namespace }}/{{ $labels.cluster }}.
           description: Traffic is not encrypted as the spec requires, or a certificate is missing, invalid or about to expire. See the condition TLSReady.
           runbook_url: docs/runbook.md#quoratetlsnotready
-      - alert: QuorateCertificateExpires
-        expr: |
-          min by (namespace, cluster, certificate) (quorate_operator_cluster_certificate_expiry_seconds) < 7 * 86400
-        for: 10m
-        labels:
-          severity: warning
-        annotations:
-          summary: The {{ $labels.certificate }} certificate of {{ $labels.namespace }}/{{ $labels.cluster }} expires in {{ $value | humanizeDuration }}.
-          description: The certificate has not been renewed. The condition TLSReady says why.
-          runbook_url: docs/runbook.md#quoratecertificateexpires
-      - alert: QuorateCertificateExpiresSoon
-        expr: |
-          min by (namespace, cluster, certificate) (quorate_operator_cluster_certificate_expiry_seconds) < 86400
-        for: 10m
-        labels:
-          severity: critical
-        annotations:
-          summary: The {{ $labels.certificate }} certificate of {{ $labels.namespace }}/{{ $labels.cluster }} expires in {{ $value | humanizeDuration }}.
-          description: After it expires, new connections fail. The condition TLSReady says why it has not been renewed.
-          runbook_url: docs/runbook.md#quoratecertificateexpires
       - alert: QuorateVersionSkew
         expr: |
           max by (namespace, cluster) (quorate_operator_cluster_version_skew) > 0
@@ -178,24 +139,14 @@ groups:
     rules:
       - alert: QuorateOperatorDown
         expr: |
-          absent(up{job="quorate-operator"} == 1)
+          absent(up{job="quorate-operator"} == 1) or max(quorate_operator_leader) == 0
         for: 10m
         labels:
           severity: critical
         annotations:
-          summary: The Quorate operator is down.
+          summary: No Quorate operator is running and holds the leader election Lease.
           description: Clusters keep serving, but scaling, updates, member replacement and certificate renewal have stopped.
           runbook_url: docs/runbook.md#quorateoperatordown
-      - alert: QuorateOperatorNotLeading
-        expr: |
-          max(quorate_operator_leader) == 0
-        for: 10m
-        labels:
-          severity: warning
-        annotations:
-          summary: No Quorate operator holds the leader election Lease.
-          description: No cluster is reconciled. The operator cannot update the Lease, or another installation holds it.
-          runbook_url: docs/runbook.md#quorateoperatornotleading
       - alert: QuorateReconcileErrors
         expr: |
           sum by (category) (rate(quorate_operator_reconcile_errors_total[5m])) > 0.05
@@ -206,13 +157,3 @@ groups:
           summary: The Quorate operator is failing with {{ $labels.category }} errors.
           description: '{{ $value | humanize }} reconciliations per second fail with an error of this category. Check the operator log.'
           runbook_url: docs/runbook.md#quoratereconcileerrors
-      - alert: QuorateReconcileSlow
-        expr: |
-          histogram_quantile(0.9, sum by (le) (rate(quorate_operator_reconcile_duration_seconds_bucket[10m]))) > 10
-        for: 15m
-        labels:
-          severity: warning
-        annotations:
-          summary: The Quorate operator is slow.
-          description: The 90th percentile reconcile duration is {{ $value | humanizeDuration }}. Check for unresponsive members or a slow Kubernetes API server.
-          runbook_url: docs/runbook.md#quoratereconcileslow
