@@ -20,6 +20,8 @@ pub enum Link {
     Delayed(Duration),
     /// The responses of each connection flow at this many bytes per second.
     Throttled(u32),
+    /// The requests of each connection flow at this many bytes per second.
+    Congested(u32),
 }
 
 #[derive(Debug)]
@@ -121,6 +123,9 @@ fn forward(mut from: TcpStream, mut to: TcpStream, is_response: bool, state: &Mu
             Link::Closed => break,
             Link::Delayed(delay) if is_response => sleep(delay),
             Link::Throttled(rate) if is_response => {
+                sleep(Duration::from_secs_f64(len as f64 / f64::from(rate)));
+            }
+            Link::Congested(rate) if !is_response => {
                 sleep(Duration::from_secs_f64(len as f64 / f64::from(rate)));
             }
             _ => {}

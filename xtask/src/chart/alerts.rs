@@ -19,7 +19,7 @@ pub struct Alert {
     /// How long the alert's expression must hold before the alert fires.
     pub pending_minutes: u64,
     runbook: String,
-    severity: String,
+    pub severity: String,
 }
 
 fn rule_files() -> Result<Vec<PathBuf>> {

@@ -20,7 +20,7 @@ const HOLD: Duration = Duration::from_secs(RATE_SECONDS + PENDING_SECONDS_MAX + 
 const TIMEOUT: Duration = Duration::from_mins(1);
 const SECTIONS: [&str; 3] = ["finally", "throughout", "peaks"];
 
-fn states() -> Result<Value> {
+pub fn states() -> Result<Value> {
     yaml(include_str!("expected.yaml"), "expected.yaml")
 }
 
@@ -88,6 +88,12 @@ fn wrong_alerts(prometheus: &Prometheus, wanted: &Value, whole: Period) -> Resul
     let ever = fired(whole)?;
     let is_right = now == wanted && ever == wanted;
     Ok((!is_right).then(|| format!("the alerts {now:?} are firing, and {ever:?} have fired")))
+}
+
+/// Returns the values that a panel shows now.
+pub fn current(prometheus: &Prometheus, panel: &str) -> Result<Vec<f64>> {
+    let shown = shown(prometheus, &dashboards::queries()?, panel, Period::now())?;
+    Ok(Vec::from_iter(shown.into_values().flatten()))
 }
 
 /// Returns the values of a dashboard panel's series, keyed by their legends.

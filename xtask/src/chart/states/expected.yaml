@@ -3,6 +3,8 @@
 # `alerts` lists the alerts that fire at the end. No other may fire at any time. Panels are checked in the last two
 # seconds (`finally`), at all times (`throughout`), or by their highest values (`peaks`).
 #
+# `verdict` is what the CLI and the console must say on each member within 30 seconds. `verdict.rs` describes its fields.
+#
 # A panel has one range for all its series, or a range for each name in its legend. A name may contain one `*`, and
 # may be absent if it ends with `?`. Ranges can use these facts:
 #   puts, gets, failures, requests, latency   the load generator's rates per second, and the mean seconds of a put
@@ -19,22 +21,19 @@ busy:
     Backup age: 0 to 3
     Alerts firing: 0
     Request rate: {Put: puts ±10%, Range: gets ±15%}
+    Requests by member: {m0: requests ±15%}
     Request latency, p99: {Put: latency / 4 to latency * 20, Range: 0.0009 to latency * 20}
     Request latency, median: {Put: latency / 10 to latency * 1.5, Range: 0.0004 to latency}
     Error rate: 0
-    Members up: 3
     Voters: 3
     Learners: 0
-    Every member has a leader: 1
     Members: {Value *: 1, Role m0: 1, Role m*: 0, Uptime m*: age ±25%, Starts m*: incarnation}
-    Leader: {m0: 1, m*: 0}
     Leader changes: 0
     Failovers: {}
     Elections and term: {elections m*: 0, term: term}
     Responses by code: {OK: requests ±10%}
     HTTP requests by status: {"200": requests * 0.9 to requests * 1.3}
     In-flight and rejected requests: {in progress m0: 0 to 10, in progress m*: 0}
-    Proposals: {pending m0: 0 to 11, pending m*: 0}
     Client connections: {m0: 21 to 22, m1: 2, m2: 1}
     Leases: 3
     Watchers: {m1: 1, m*: 0}
@@ -44,23 +43,14 @@ busy:
     Data size: {on disk m*: db_size_bytes ±20%, in use m*: db_size_in_use_bytes ±20%}
     Keys: 100
     Retained revisions: revision ±20%
-    Operations: {put m0: puts ±10%, range m0: gets ±15%}
     WAL sync latency, p99: 0.0009 to latency * 20
     WAL sync latency, median: 0.0004 to latency
-    WAL syncs: puts / 10 to puts * 1.1
-    Entries per sync: 0.9 to 10
-    WAL write latency, p99: 0.0009 to latency * 20
-    Unsynced history: 0 to puts * 1100 * 10
     Replication lag: {m0: 0 to 11, m1: 0 to 11, m2: 0 to 11}
     Committed entries: puts ±10%
     Apply backlog: 0 to 11
-    Unsynced entries: 0 to 11
-    Batch sizes: {proposals m0: 1 to 10, applied m*: 1 to 10, reads m0?: 1}
-    WAL segments: 1 to 3
     Peer round trip, p99: {m0 to m1: 0.00005 to 0.2, m* to m0: 0.00005 to 0.2, m*: 0.00005 to 0.2}
     Snapshot transfers: {}
     Client traffic: {in m0: puts * 1008 ±10%, out m0: puts * 10 to puts * 50, "*": 0}
-    Raft messages: {sent m0: puts / 5 to puts * 5, received m0: puts / 5 to puts * 5, "*": puts / 10 to puts * 3}
     Age of the latest base: age / 2 to age
     Archive gaps: 0
     Pruning failures: 0
@@ -73,8 +63,6 @@ busy:
     File descriptors: {m0: open_files ±15%, m*: open_files / 3 to open_files}
     Clock skew: 0
     Event loop latency, p99: 0.00001 to latency * 20
-    Event loop iterations: puts / 10 to puts * 10
-    Inputs per iteration: 0.3 to 10
     Fleet:
       Serving demo local: 2
       Failures tolerated demo local: 1
@@ -100,6 +88,7 @@ idle:
     Leases: 0
 rolling restart:
   alerts: []
+  verdict: {is: healthy, tolerates: 1}
   finally:
     Failures tolerated: 1
     Failovers: {request: 1 to 4}
@@ -108,10 +97,10 @@ rolling restart:
     Committed entries: 0 to puts * 2
 learner down:
   alerts: [QuorateMemberDown]
+  verdict: {is: degraded, tolerates: 1, faults: {m3: unreachable}, survives_a_kill: true}
   finally:
     Serving: 2
     Failures tolerated: 1
-    Members up: 3
     Voters: 3
     Learners: 1
     Alerts firing: 1
@@ -120,68 +109,108 @@ learner down:
     Committed entries: puts ±10%
 voter down:
   alerts: [QuorateMemberDown]
+  verdict: {is: degraded, tolerates: 0, faults: {m2: unreachable}, silent: [2], survives_a_kill: false}
   finally:
     Serving: 2
     Failures tolerated: 0
-    Members up: 2
     Error rate: 0
     Replication lag: {m2: revision ±20%, m*: 0 to 11}
+scaling:
+  alerts: []
+  verdict: {is: healthy, tolerates: 1, survives_a_kill: true}
+  finally:
+    Voters: 3
+    Members at fault: {}
+voter frozen:
+  alerts: [QuorateMemberDown]
+  verdict: {is: degraded, tolerates: 0, faults: {m2: unreachable}, silent: [2], survives_a_kill: false}
+  finally:
+    Members at fault: {"m2: unreachable": 1}
+voter cut off:
+  alerts: [QuorateMemberDown]
+  verdict: {is: degraded, tolerates: 0, faults: {m2: unreachable}, uninformed: [2], survives_a_kill: false}
+  finally:
+    Error rate: 0
+one slow follower:
+  alerts: [QuorateMemberDown]
+  verdict: {is: degraded, tolerates: 0, faults: {m2: behind}, survives_a_kill: false}
+  finally:
+    Members at fault: {"m2: behind": 1}
+two slow followers:
+  alerts: [QuorateNotAvailable]
+  verdict: {is: unavailable, faults: {m1: behind, m2: behind}}
+  finally:
+    Serving: 0
+    Members at fault: {"m1: behind": 1, "m2: behind": 1}
 leader killed:
   alerts: []
+  verdict: {is: healthy, tolerates: 1}
   finally:
     Failures tolerated: 1
     Failovers: {leader_exit: 1}
     Leader changes: {m0: 0 to 2, m*: 1 ±20%}
 no quorum:
-  alerts: [QuorateInsufficientMembers, QuorateMemberDown, QuorateNoLeader, QuorateProposalsFailing, QuorateRequestsFailing, QuorateRequestsFailingBadly]
+  alerts: [QuorateMemberDown, QuorateNotAvailable]
+  verdict: {is: unavailable, faults: {m1: unreachable, m2: unreachable}, silent: [1, 2]}
   finally:
     Serving: 0
     Failures tolerated: -1
     Backup age: -1
-    Every member has a leader: 0
-    Members up: 1
     Error rate: failures / requests ±15%
   throughout:
     Committed entries: 0 to rate * 1.5
 NOSPACE alarm:
-  alerts: [QuorateAlarmRaised, QuorateRequestsFailing, QuorateRequestsFailingBadly]
+  alerts: [QuorateOutOfSpace]
+  verdict: {is: no-space, tolerates: 1}
   finally:
     Serving: 1
     Quota used: db_size_in_use_bytes / quota_bytes ±20%
     Error rate: failures / requests ±5%
     Responses by code: {OK: gets ±15%, ResourceExhausted: failures ±10%}
 CORRUPT alarm:
-  alerts: [QuorateAlarmRaised, QuorateRequestsFailing, QuorateRequestsFailingBadly]
+  alerts: [QuorateNotAvailable]
+  verdict: {is: unavailable}
   finally:
     Serving: 0
     Error rate: failures / requests ±5%
 full quota:
-  alerts: [QuorateAlarmRaised, QuorateOutOfSpace, QuorateQuotaNearlyUsed, QuorateQuotaSoonUsed, QuorateRequestsFailing, QuorateRequestsFailingBadly]
+  alerts: [QuorateOutOfSpace, QuorateQuotaNearlyUsed]
+  verdict: {is: no-space, tolerates: 1}
   finally:
     Serving: 1
     Fullest resource: db_size_in_use_bytes / quota_bytes ±0.1%
     Quota used: db_size_in_use_bytes / quota_bytes ±0.1%
 full disk:
-  alerts: [QuorateOutOfSpace, QuorateRequestsFailing, QuorateRequestsFailingBadly, QuorateVolumeFull, QuorateVolumeNearlyFull]
+  alerts: [QuorateOutOfSpace, QuorateVolumeNearlyFull]
+  verdict: {is: no-space, tolerates: 0}
   finally:
     Serving: 1
     Fullest resource: disk_used_bytes / disk_bytes ±1%
     Volume used: disk_used_bytes / disk_bytes ±1%
+one full volume:
+  alerts: [QuorateMemberDown, QuorateVolumeNearlyFull]
+  # The verdict does not count on a full member, although it completes a quorum while it has memory for the writes.
+  verdict: {is: degraded, tolerates: 0, faults: {m2: volume-full}, survives_a_kill: true}
+  finally:
+    Error rate: 0
 memory pressure:
-  alerts: [QuorateMemoryNearlyUsed, QuorateOutOfSpace, QuorateRequestsFailing, QuorateRequestsFailingBadly]
+  alerts: [QuorateMemoryNearlyUsed, QuorateOutOfSpace]
+  verdict: {is: no-space, tolerates: 0}
   finally:
     Serving: 1
     Fullest resource: 1 to 1.1
     Key memory used: 1 to 1.1
 stalled disk:
-  alerts: [QuorateDiskNotResponding]
+  alerts: [QuorateMemberDown]
+  verdict: {is: degraded, tolerates: 0, faults: {m2: disk-stalled}, survives_a_kill: false}
   finally:
     Serving: 2
     Failures tolerated: 0
     Error rate: 0
     Replication lag: {m2: revision ±20%, m*: 0 to 11}
 all disks stalled:
-  alerts: [QuorateDiskNotResponding, QuorateRequestsFailing, QuorateRequestsFailingBadly]
+  alerts: [QuorateNotAvailable]
+  verdict: {is: unavailable, faults: {m0: disk-stalled, m1: disk-stalled, m2: disk-stalled}}
   finally:
     Serving: 0
     Failures tolerated: -1
@@ -197,10 +226,11 @@ bad certificates:
     Failed TLS handshakes: {client refused_by_other: 5 to 25, "client *?": 0 to 25}
     Rejected certificate files: {m0 client: 1}
 denied bucket:
-  alerts: [QuorateBackupLagging, QuorateBackupNoBase, QuorateBackupUnhealthy]
+  alerts: [QuorateBackupUnhealthy]
+  verdict: {is: degraded, tolerates: 1, survives_a_kill: true}
   finally:
     Serving: 2
-    Backup age: -1
+    Backup age: -2
     Age of the latest base: {}
     Backup lag: {lag: age / 2 to age, interval: 1}
   peaks:

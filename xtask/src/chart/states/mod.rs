@@ -1,10 +1,11 @@
 //! `cargo xtask chart --states`: puts real clusters into known states under a real Prometheus, and
-//! checks the value of each panel and the exact set of alerts.
+//! checks the verdict on their health, the value of each panel and the exact set of alerts.
 //!
 //! This file causes the states, and `expected.yaml` says what each must show.
 
 pub mod expected;
 mod load;
+mod verdict;
 mod world;
 
 use super::dashboards;
@@ -15,6 +16,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use load::Load;
 use quorate_support::keyspaces::Admin;
+use quorate_support::relay::Link;
 use quorate_support::s3::Key;
 use quorate_support::{certificates, cluster, http, shell, wait, wrappers};
 use serde_json::{Value, json};
@@ -27,18 +29,31 @@ use world::{PATIENCE, Setup, World};
 
 type State = fn(Setup<'_>) -> Result<()>;
 
-const STATES: [(&str, State); 18] = [
+/// A link that carries a small part of the load.
+const SLOW: Link = Link::Congested(2000);
+
+const STATES: [(&str, State); 24] = [
     ("busy", busy),
     ("idle", |setup| setup.start()?.check()),
     ("rolling restart", rolling_restart),
     ("learner down", learner_down),
     ("voter down", voter_down),
+    ("scaling", scaling),
+    ("voter frozen", voter_frozen),
+    ("voter cut off", |setup| {
+        bad_links(setup, &[2], Link::Frozen)
+    }),
+    ("one slow follower", |setup| bad_links(setup, &[2], SLOW)),
+    ("two slow followers", |setup| {
+        bad_links(setup, &[1, 2], SLOW)
+    }),
     ("leader killed", leader_killed),
     ("no quorum", no_quorum),
     ("NOSPACE alarm", |setup| alarm(setup, "NOSPACE")),
     ("CORRUPT alarm", |setup| alarm(setup, "CORRUPT")),
     ("full quota", full_quota),
-    ("full disk", full_disk),
+    ("full disk", |setup| full_disk(setup, 1)),
+    ("one full volume", |setup| full_disk(setup, 3)),
     ("memory pressure", memory_pressure),
     ("stalled disk", |setup| stalled(setup, &[2])),
     ("all disks stalled", |setup| stalled(setup, &[0, 1, 2])),
@@ -76,6 +91,7 @@ pub fn run(tools: &Tools, options: &Options) -> Result<()> {
             tools,
             state,
             server: server.clone(),
+            cli: server.program.clone(),
             dir,
             rate: options.rate,
             is_timed: !options.unoptimized,
@@ -184,6 +200,51 @@ fn voter_down(setup: Setup<'_>) -> Result<()> {
     world.check()
 }
 
+/// Adds a fourth voter, and removes it again.
+fn scaling(setup: Setup<'_>) -> Result<()> {
+    let mut world = setup.start()?.loaded();
+    let line = format!("member add --peer-urls={}", world.cluster.peer_url(3));
+    wait::until("the voter to be added", PATIENCE, || {
+        world.quorate(&line).is_ok()
+    })?;
+
+    let all = (0..4).map(|slot| format!("m{slot}={}", world.cluster.peer_url(slot)));
+    world.cluster.start_fourth(&Vec::from_iter(all).join(","))?;
+    wait::until("four healthy members", PATIENCE, || {
+        let status = world::status(&world.cluster.endpoint(3));
+        status.is_ok_and(|status| status["health"]["verdict"] == "healthy")
+    })?;
+
+    let status = world::status(&world.cluster.endpoint(3))?;
+    let line = format!(
+        "member remove {}",
+        status["member_id"].as_str().unwrap_or_default()
+    );
+    wait::until("the voter to be removed", PATIENCE, || {
+        world.quorate(&line).is_ok()
+    })?;
+    world.check()
+}
+
+fn voter_frozen(setup: Setup<'_>) -> Result<()> {
+    let mut world = setup.start()?.loaded();
+    shell::signal(world.cluster.pid(2), "STOP")?;
+    world.check()
+}
+
+/// Impairs what these members receive from their peers. What they send is not affected.
+fn bad_links(mut setup: Setup<'_>, slots: &[usize], link: Link) -> Result<()> {
+    // Do not check the slow-request alert: whether timed-out writes are recorded is random.
+    setup.is_timed &= slots.len() == 1;
+    let mut world = setup.start()?;
+    let relays = slots.iter().map(|slot| world.cluster.relay_peers(*slot));
+    let relays = relays.collect::<Result<Vec<_>>>()?;
+
+    let mut world = world.loaded();
+    relays.iter().for_each(|relay| relay.set(link));
+    world.check()
+}
+
 fn leader_killed(setup: Setup<'_>) -> Result<()> {
     let mut world = setup.start()?.loaded();
     std::thread::sleep(Duration::from_secs(3));
@@ -225,16 +286,19 @@ fn full_quota(setup: Setup<'_>) -> Result<()> {
     world.loaded().check()
 }
 
-fn full_disk(mut setup: Setup<'_>) -> Result<()> {
-    let data = setup.dir.join("m0");
+/// Fills the volume of the last member.
+fn full_disk(mut setup: Setup<'_>, members: usize) -> Result<()> {
+    let slot = members - 1;
+    let data = setup.dir.join(format!("m{slot}"));
     setup.server = wrappers::on_a_volume(&setup.server, &data)?;
-    setup.members = 1;
+    setup.members = members;
     let mut world = setup.start()?.loaded();
-    let status = world::status(&world.cluster.endpoint(0))?;
+
+    let status = world::status(&world.cluster.endpoint(slot))?;
     let bytes = status["disk_free_bytes"].as_u64().unwrap_or(0) - (8 << 20);
     let filler = format!(
         "/proc/{}/root{}/filler",
-        world.cluster.pid(0),
+        world.cluster.pid(slot),
         data.display()
     );
     let mut ones = std::io::repeat(1).take(bytes);

@@ -2,6 +2,7 @@
 
 use super::expected::{self, Facts};
 use super::load::Load;
+use super::verdict;
 use crate::chart::alerts::Alert;
 use crate::chart::prometheus::{Prometheus, member_job, unix_seconds};
 use crate::chart::tools::Tools;
@@ -20,6 +21,8 @@ pub struct Setup<'a> {
     pub tools: &'a Tools,
     pub state: &'static str,
     pub server: Server,
+    /// The `quorate` binary, without the wrappers that `server` may have.
+    pub cli: PathBuf,
     pub dir: PathBuf,
     /// The puts per second.
     pub rate: u32,
@@ -48,6 +51,18 @@ impl<'a> Setup<'a> {
         self
     }
 
+    fn make_first_member_lead(&self, cluster: &Cluster) -> Result<()> {
+        wait::try_until("m0 to lead", PATIENCE, || {
+            let own = status(&cluster.endpoint(0))?;
+            let id = own["member_id"].as_str().unwrap_or_default();
+            let args = ["move-leader", id, "--endpoints", &cluster.endpoints()];
+            if own["role"] != "leader" {
+                drop(shell::output(&self.cli.to_string_lossy(), &args));
+            }
+            Ok(own["role"] == "leader")
+        })
+    }
+
     pub fn start(self) -> Result<World<'a>> {
         let started = unix_seconds();
         let layout = Layout {
@@ -55,15 +70,7 @@ impl<'a> Setup<'a> {
             ..Layout::default()
         };
         let cluster = Cluster::start_as(&self.server, &self.dir, BASE_PORT, &self.flags, layout)?;
-        wait::try_until("m0 to lead", PATIENCE, || {
-            let own = status(&cluster.endpoint(0))?;
-            let id = own["member_id"].as_str().unwrap_or_default();
-            let args = ["move-leader", id, "--endpoints", &cluster.endpoints()];
-            if own["role"] != "leader" {
-                drop(shell::output(&self.server.program.to_string_lossy(), &args));
-            }
-            Ok(own["role"] == "leader")
-        })?;
+        self.make_first_member_lead(&cluster)?;
         let slots = 0..self.members + self.newcomers;
         let jobs =
             [member_job(slots.map(|slot| {
@@ -97,12 +104,24 @@ impl World<'_> {
     /// Runs a `quorate` CLI command against the first member.
     pub fn quorate(&self, line: &str) -> Result<String> {
         let line = format!("{line} --endpoints={}", self.cluster.endpoint(0));
-        let program = self.setup.server.program.to_string_lossy();
+        let program = self.setup.cli.to_string_lossy();
         shell::output(&program, &Vec::from_iter(line.split(' ')))
     }
 
-    /// Checks the alerts and panels against this cluster state's entry in `expected.yaml`.
+    /// Checks the verdict, the alerts and the panels against the state's entry in `expected.yaml`.
     pub fn check(&mut self) -> Result<()> {
+        let entry = &expected::states()?[self.setup.state];
+        let Some(wanted) = serde_json::from_value(entry["verdict"].clone())? else {
+            return self.check_alerts_and_panels();
+        };
+
+        verdict::check(self, &wanted)?;
+        self.check_alerts_and_panels()?;
+        verdict::check_pages(&wanted, &entry["alerts"])?;
+        verdict::check_tolerance(self, &wanted)
+    }
+
+    fn check_alerts_and_panels(&mut self) -> Result<()> {
         let loads = &mut self.loads;
         let cluster = &self.cluster;
         let started = self.started;
