@@ -13,7 +13,6 @@ use std::time::{Duration, Instant};
 
 const CLIENTS: u32 = 10;
 const KEYS: u32 = 100;
-const VALUE_BYTES: usize = 1000;
 
 const OUTCOMES: [&str; 3] = ["puts", "gets", "failures"];
 
@@ -24,6 +23,22 @@ struct Counts {
     is_over: AtomicBool,
 }
 
+/// The puts that a [`Load`] offers.
+#[derive(Clone, Copy)]
+pub struct Puts {
+    pub per_second: u32,
+    pub value_bytes: usize,
+}
+
+impl Puts {
+    pub const fn small(per_second: u32) -> Self {
+        Self {
+            per_second,
+            value_bytes: 1000,
+        }
+    }
+}
+
 /// Clients that each hold one connection. Dropping this stops them.
 pub struct Load {
     counts: Arc<Counts>,
@@ -32,15 +47,15 @@ pub struct Load {
 }
 
 impl Load {
-    /// Sends `rate` puts per second through the gateway, and a fifth as many gets over plain HTTP.
+    /// Sends the puts through the gateway, and a fifth as many gets over plain HTTP.
     /// A client switches to the next endpoint when its member stops.
-    pub fn start(endpoints: &[String], rate: u32, token: Option<&str>) -> Self {
+    pub fn start(endpoints: &[String], puts: Puts, token: Option<&str>) -> Self {
         let counts = Arc::<Counts>::default();
         let clients = (0..CLIENTS).map(|client| {
             let counts = Arc::clone(&counts);
             let endpoints = endpoints.to_vec();
             let token = token.map(str::to_owned);
-            std::thread::spawn(move || send(&counts, &endpoints, client, rate, token.as_deref()))
+            std::thread::spawn(move || send(&counts, &endpoints, client, puts, token.as_deref()))
         });
         Self {
             clients: clients.collect(),
@@ -75,11 +90,11 @@ impl Drop for Load {
     }
 }
 
-fn send(counts: &Counts, endpoints: &[String], client: u32, rate: u32, token: Option<&str>) {
+fn send(counts: &Counts, endpoints: &[String], client: u32, puts: Puts, token: Option<&str>) {
     let agent = http::agent();
-    let value = STANDARD.encode("x".repeat(VALUE_BYTES));
+    let value = STANDARD.encode("x".repeat(puts.value_bytes));
     let mut endpoints = endpoints.iter().cycle().peekable();
-    let interval = Duration::from_secs(1) / rate;
+    let interval = Duration::from_secs(1) / puts.per_second;
     let mut due = wait::now() + interval * client;
     let authorization = token.map(|token| ("authorization", token));
     for turn in (0..).take_while(|_| !counts.is_over.load(Ordering::Relaxed)) {

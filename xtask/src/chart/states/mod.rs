@@ -14,7 +14,7 @@ use super::tools::Tools;
 use anyhow::{Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use load::Load;
+use load::{Load, Puts};
 use quorate_support::keyspaces::Admin;
 use quorate_support::relay::Link;
 use quorate_support::s3::Key;
@@ -29,9 +29,6 @@ use world::{PATIENCE, Setup, World};
 
 type State = fn(Setup<'_>) -> Result<()>;
 
-/// A link that carries a small part of the load.
-const SLOW: Link = Link::Congested(2000);
-
 const STATES: [(&str, State); 24] = [
     ("busy", busy),
     ("idle", |setup| setup.start()?.check()),
@@ -43,10 +40,10 @@ const STATES: [(&str, State); 24] = [
     ("voter cut off", |setup| {
         bad_links(setup, &[2], Link::Frozen)
     }),
-    ("one slow follower", |setup| bad_links(setup, &[2], SLOW)),
-    ("two slow followers", |setup| {
-        bad_links(setup, &[1, 2], SLOW)
+    ("one slow follower", |setup| {
+        bad_links(setup, &[2], Link::Congested(2000))
     }),
+    ("two slow followers", two_slow_followers),
     ("leader killed", leader_killed),
     ("no quorum", no_quorum),
     ("NOSPACE alarm", |setup| alarm(setup, "NOSPACE")),
@@ -93,7 +90,7 @@ pub fn run(tools: &Tools, options: &Options) -> Result<()> {
             server: server.clone(),
             cli: server.program.clone(),
             dir,
-            rate: options.rate,
+            puts: Puts::small(options.rate),
             is_timed: !options.unoptimized,
             members: 3,
             newcomers: 0,
@@ -232,10 +229,16 @@ fn voter_frozen(setup: Setup<'_>) -> Result<()> {
     world.check()
 }
 
-/// Impairs what these members receive from their peers. What they send is not affected.
-fn bad_links(mut setup: Setup<'_>, slots: &[usize], link: Link) -> Result<()> {
+/// The links are fast enough to keep the leader, but carry only a part of the writes.
+fn two_slow_followers(mut setup: Setup<'_>) -> Result<()> {
     // Do not check the slow-request alert: whether timed-out writes are recorded is random.
-    setup.is_timed &= slots.len() == 1;
+    setup.is_timed = false;
+    setup.puts.value_bytes = 20_000;
+    bad_links(setup, &[1, 2], Link::Congested(100_000))
+}
+
+/// Impairs what these members receive from their peers. What they send is not affected.
+fn bad_links(setup: Setup<'_>, slots: &[usize], link: Link) -> Result<()> {
     let mut world = setup.start()?;
     let relays = slots.iter().map(|slot| world.cluster.relay_peers(*slot));
     let relays = relays.collect::<Result<Vec<_>>>()?;
@@ -409,10 +412,10 @@ fn full_tenant(setup: Setup<'_>) -> Result<()> {
     ] {
         let name = prefix.trim_end_matches('_');
         admin.add_keyspace(name, settings)?;
-        let load = Load::start(&endpoint, 30, Some(&admin.log_in(name)?));
+        let load = Load::start(&endpoint, Puts::small(30), Some(&admin.log_in(name)?));
         world.loads.push((prefix, load));
     }
-    let load = Load::start(&endpoint, 30, Some(&admin.log_in("root")?));
+    let load = Load::start(&endpoint, Puts::small(30), Some(&admin.log_in("root")?));
     world.loads.push(("", load));
     world.check()
 }

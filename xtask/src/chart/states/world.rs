@@ -1,7 +1,7 @@
 //! A cluster on loopback that a Prometheus scrapes. Its leader is m0, which also gets the load.
 
 use super::expected::{self, Facts};
-use super::load::Load;
+use super::load::{Load, Puts};
 use super::verdict;
 use crate::chart::alerts::Alert;
 use crate::chart::prometheus::{Prometheus, member_job, unix_seconds};
@@ -24,8 +24,7 @@ pub struct Setup<'a> {
     /// The `quorate` binary, without the wrappers that `server` may have.
     pub cli: PathBuf,
     pub dir: PathBuf,
-    /// The puts per second.
-    pub rate: u32,
+    pub puts: Puts,
     /// Whether the `QuorateRequestsSlow` alert is loaded and checked.
     pub is_timed: bool,
     pub members: usize,
@@ -96,7 +95,7 @@ impl World<'_> {
     /// Starts sending requests at the configured rate.
     pub fn loaded(mut self) -> Self {
         let endpoints = Vec::from_iter(self.cluster.endpoints().split(',').map(str::to_owned));
-        let load = Load::start(&endpoints, self.setup.rate, None);
+        let load = Load::start(&endpoints, self.setup.puts, None);
         self.loads.push(("", load));
         self
     }
@@ -129,7 +128,7 @@ impl World<'_> {
         expected::check(&self.prometheus, self.setup.state, self.began, || {
             let mut facts = process_facts(cluster, &mut cpu)?;
             facts.insert("age".to_owned(), unix_seconds() - started);
-            facts.insert("rate".to_owned(), self.setup.rate.into());
+            facts.insert("rate".to_owned(), self.setup.puts.per_second.into());
             let status = status(&cluster.endpoint(0))?;
             let fields = status.as_object().into_iter().flatten();
             facts.extend(fields.filter_map(|(name, value)| Some((name.clone(), value.as_f64()?))));
