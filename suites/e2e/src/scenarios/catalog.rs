@@ -163,6 +163,13 @@ pub const SCENARIOS: &[Scenario] = &[
         run: plugin::verbs,
     },
     Scenario {
+        name: "dead-operator",
+        suite: Suite::Short,
+        shows: "without an operator, kubectl quorate status gives the verdict of the members",
+        needs: Needs::Operator,
+        run: plugin::without_an_operator,
+    },
+    Scenario {
         name: "recover",
         suite: Suite::Commit,
         shows: "the loss of two of three PVCs is reported, and the quorum is recovered only on \

@@ -1,7 +1,7 @@
 //! Tests `kubectl quorate` on a cluster with TLS, and the Secrets for hosted control planes.
 
-use super::Kube;
 use super::cluster::{CONVERGED_MAX, Cluster, condition};
+use super::{Kube, chart};
 use crate::image;
 use anyhow::{Context, Result, ensure};
 use quorate_support::shell;
@@ -9,6 +9,7 @@ use quorate_support::wait;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 const MANIFEST: &str = "apiVersion: quorate.dev/v1alpha1
 kind: KvCluster
@@ -18,6 +19,9 @@ spec:
   env: [{name: PASSWORD, value: hunter2}]
   clientSecrets: [{name: hosted, format: HyperShift}, {name: edge, format: ClusterAPI}]
 ";
+
+/// The time within which `status` must follow a change.
+const VERDICT_MAX: Duration = Duration::from_secs(30);
 
 /// Runs the `kubectl quorate` plugin in the test cluster.
 pub struct Plugin<'a> {
@@ -126,6 +130,35 @@ pub fn verbs(kube: &Kube) -> Result<()> {
     cluster.wait_converged(3)?;
     plugin.says("get app/secret", true, "hunter2")?;
     client_secrets(&cluster, &plugin)?;
+    cluster.clear()
+}
+
+/// Stops one member after another while no operator runs, so that the status stays healthy.
+pub fn without_an_operator(kube: &Kube) -> Result<()> {
+    let cluster = Cluster::create(kube, "unattended", MANIFEST)?;
+    cluster.wait_converged(3)?;
+    let plugin = Plugin::new(&cluster)?;
+
+    chart::scale_operator(kube, 0)?;
+    let checked = [
+        (3, true, "no operator is running"),
+        (2, false, "Member demo-2 is unreachable"),
+        (0, false, "demo: unknown"),
+    ]
+    .into_iter()
+    .try_for_each(|(members, succeeds, part)| {
+        cluster.kubectl(&[
+            "scale",
+            "statefulset/demo",
+            &format!("--replicas={members}"),
+        ])?;
+        wait::until(part, VERDICT_MAX, || {
+            plugin.says("status", succeeds, part).is_ok()
+        })
+    });
+
+    chart::scale_operator(kube, 1)?;
+    checked?;
     cluster.clear()
 }
 
