@@ -27,8 +27,8 @@ use types::{Backup, MemberReport, Report};
 const REPORT_ELECTIONS: u64 = 2;
 /// A commit is too slow after this many election timeouts, as for [`Serving::Stalled`].
 const COMMIT_ELECTIONS: u64 = 3;
-/// The most faults in a report.
-const FAULTS_MAX: usize = 1024;
+/// The most members that the lists of a report may name.
+const ITEMS_MAX: usize = 1024;
 
 /// What this member has measured with its pings.
 #[derive(Clone, Copy, Default)]
@@ -79,6 +79,7 @@ impl Service {
         drop(pings);
 
         Report {
+            valid_ms: self.report_age_ms_max(),
             member: self.own_report(&status),
             verdict: leads.then(|| judge(&self.view(&status))),
         }
@@ -86,6 +87,8 @@ impl Service {
 
     fn own_report(&self, status: &MemberStatus) -> MemberReport {
         let is_held_back = status.serving == Serving::Serving && self.lacks_switcher();
+        let members = status.members.iter().map(|member| member.id);
+
         MemberReport {
             serving: if is_held_back {
                 Serving::Out
@@ -97,14 +100,15 @@ impl Service {
             is_damaged: self.handle.damage().is_some(),
             shortage: self.full_resource(),
             has_backup: self.config.backups.archiver.is_some(),
+            hears: Vec::from_iter(members.filter(|id| self.report_of(*id).is_some())),
         }
     }
 
     fn report_of(&self, id: u64) -> Option<Report> {
         let (age_ms, bytes) = self.handle.last_health_report(id)?;
         // Ignore trailing bytes, because a later version may append fields to the report.
-        let report = Reader::new(&bytes, FAULTS_MAX).read().ok()?;
-        (age_ms <= self.report_age_ms_max()).then_some(report)
+        let report: Report = Reader::new(&bytes, ITEMS_MAX).read().ok()?;
+        (age_ms <= report.valid_ms).then_some(report)
     }
 
     const fn report_age_ms_max(&self) -> u64 {
@@ -118,6 +122,7 @@ impl Service {
         let is_confirmed = !matches!(status.serving, Serving::NoQuorum | Serving::CutOff);
 
         View {
+            id: status.member_id,
             has_quorum: status.role == Role::Leader && is_confirmed,
             is_commit_slow: status.serving == Serving::Stalled
                 || commit_wait.recent_ms(self.now_ms())

@@ -2,10 +2,13 @@
 
 use super::types::{Backup, Fault, MemberReport, Resource, State, Verdict};
 use quorate_member::Serving;
+use std::collections::BTreeMap;
 
 /// What a member knows about its cluster. Only the leader's view can show that it serves.
 #[derive(Clone, Debug)]
 pub struct View {
+    /// The member that has this view.
+    pub id: u64,
     /// Whether the member leads, and a quorum confirms that.
     pub has_quorum: bool,
     /// Whether entries wait so long for their commit that clients give up.
@@ -17,7 +20,7 @@ pub struct View {
 }
 
 /// One member in a [`View`].
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Seen {
     pub id: u64,
     pub is_voter: bool,
@@ -26,7 +29,7 @@ pub struct Seen {
     pub contact: Contact,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub enum Contact {
     Lost,
     /// It responds, but has sent no report. Versions before 0.4.0 send none.
@@ -35,8 +38,8 @@ pub enum Contact {
 }
 
 impl Seen {
-    const fn report(&self) -> Option<MemberReport> {
-        match self.contact {
+    const fn report(&self) -> Option<&MemberReport> {
+        match &self.contact {
             Contact::Reported(report) => Some(report),
             Contact::Lost | Contact::Unreported => None,
         }
@@ -46,13 +49,22 @@ impl Seen {
 /// Returns the verdict for a view.
 pub fn judge(view: &View) -> Verdict {
     let fault_of = |member: &Seen| Some((member.id, fault(view, member)?));
-    let faults = Vec::from_iter(view.members.iter().filter_map(fault_of));
+    let mut faults = BTreeMap::from_iter(view.members.iter().filter_map(fault_of));
+    faults.extend(
+        partitioned(view)
+            .into_iter()
+            .map(|id| (id, Fault::Partitioned)),
+    );
     let backup = backup(view);
 
-    let is_at_risk = !faults.is_empty() || backup == Backup::Failing;
+    let is_at_risk = !faults.is_empty() || matches!(backup, Backup::Failing | Backup::OffOnLeader);
     let state = state(view, is_at_risk);
 
-    let counts = |member: &&Seen| fault(view, member).is_none_or(Fault::counts_for_quorum);
+    let counts = |member: &&Seen| {
+        faults
+            .get(&member.id)
+            .is_none_or(|it| it.counts_for_quorum())
+    };
     let spare = voters(view)
         .filter(counts)
         .count()
@@ -62,7 +74,7 @@ pub fn judge(view: &View) -> Verdict {
     Verdict {
         state,
         failures_tolerated: has_quorum.then_some(spare as u64),
-        faults,
+        faults: Vec::from_iter(faults),
         backup,
     }
 }
@@ -101,7 +113,7 @@ fn state(view: &View, is_at_risk: bool) -> State {
 }
 
 fn fault(view: &View, member: &Seen) -> Option<Fault> {
-    let report = match member.contact {
+    let report = match &member.contact {
         Contact::Lost => return Some(Fault::Unreachable),
         Contact::Unreported => return None,
         Contact::Reported(report) => report,
@@ -125,11 +137,38 @@ fn fault(view: &View, member: &Seen) -> Option<Fault> {
     }
 }
 
+/// Returns followers without which all the others hear each other, the worst connected first. The
+/// cluster needs the links between its followers only once it has lost its leader.
+fn partitioned(view: &View) -> Vec<u64> {
+    let counts =
+        |it: &&Seen| it.id != view.id && fault(view, it).is_none_or(Fault::counts_for_quorum);
+    let followers = voters(view).filter(counts);
+    let mut hears =
+        BTreeMap::from_iter(followers.filter_map(|it| Some((it.id, &it.report()?.hears))));
+
+    let mut partitioned = Vec::new();
+    loop {
+        let broken_links = |id: &u64| {
+            let is_linked = |other: &u64| hears[id].contains(other) && hears[other].contains(id);
+            hears
+                .keys()
+                .filter(|other| *other != id && !is_linked(other))
+                .count()
+        };
+        let Some((1.., worst)) = hears.keys().map(|id| (broken_links(id), *id)).max() else {
+            return partitioned;
+        };
+
+        hears.remove(&worst);
+        partitioned.push(worst);
+    }
+}
+
 /// Only the leader uploads, so the backup fails if only other members have its settings.
 fn backup(view: &View) -> Backup {
     let mut reports = view.members.iter().filter_map(Seen::report);
     match view.backup {
-        Backup::Off if reports.any(|report| report.has_backup) => Backup::Failing,
+        Backup::Off if reports.any(|report| report.has_backup) => Backup::OffOnLeader,
         own => own,
     }
 }

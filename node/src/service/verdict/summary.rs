@@ -44,8 +44,10 @@ impl Verdict {
                 return format!("This node is not a working member. Its phase is {phase}.");
             }
             State::NoView if status.leader == 0 => {
-                "This member has no leader, and cannot tell whether the others have a quorum. Ask \
-                 another member."
+                let own = name_of(status, status.member_id);
+                return format!(
+                    "Member {own} has no leader, and cannot tell whether the others have a quorum."
+                );
             }
             State::NoView => {
                 "The leader has not reported recently. It is new, unreachable, or older than 0.4.0."
@@ -96,6 +98,7 @@ const fn predicate(fault: Fault) -> &'static str {
         Fault::Leaving => "is stopping, or is being removed",
         Fault::Out => "does not serve, and its own status says why",
         Fault::Damaged => "has damaged data",
+        Fault::Partitioned => "has no link to some other voter",
     }
 }
 
@@ -113,6 +116,9 @@ const fn backup(backup: Backup) -> Option<&'static str> {
         Backup::Off => None,
         Backup::Ok => Some("The backup works."),
         Backup::Failing => Some("The backup does not work, and `quorate backup status` says why."),
+        Backup::OffOnLeader => {
+            Some("The backup does not work, because the leader lacks its settings.")
+        }
         Backup::Unknown => Some("The leader has not checked the backup yet."),
     }
 }

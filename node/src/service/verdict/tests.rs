@@ -5,14 +5,17 @@ use super::types::{Backup, Fault, Health, MemberReport, Report, Resource, State}
 use quorate_base::codec::encoded;
 use quorate_member::Serving;
 
-const WORKS: MemberReport = MemberReport {
-    serving: Serving::Serving,
-    has_stalled_disk: false,
-    has_full_volume: false,
-    is_damaged: false,
-    shortage: None,
-    has_backup: false,
-};
+fn working() -> MemberReport {
+    MemberReport {
+        serving: Serving::Serving,
+        has_stalled_disk: false,
+        has_full_volume: false,
+        is_damaged: false,
+        shortage: None,
+        has_backup: false,
+        hears: vec![0, 1, 2, 3, 4],
+    }
+}
 
 /// Returns the view of a leader with the ID 0, whose members all work.
 fn view(voters: u64) -> View {
@@ -20,9 +23,10 @@ fn view(voters: u64) -> View {
         id,
         is_voter: true,
         lacks_entries: false,
-        contact: Contact::Reported(WORKS),
+        contact: Contact::Reported(working()),
     };
     View {
+        id: 0,
         has_quorum: true,
         is_commit_slow: false,
         has_corrupt_alarm: false,
@@ -33,7 +37,7 @@ fn view(voters: u64) -> View {
 }
 
 fn reporting(change: impl Fn(&mut MemberReport)) -> Contact {
-    let mut report = WORKS;
+    let mut report = working();
     change(&mut report);
     Contact::Reported(report)
 }
@@ -76,6 +80,18 @@ fn voter_that_does_not_serve_is_named_and_does_not_count() {
         assert_eq!(verdict.health(), Health::Degraded);
         assert_eq!(verdict.failures_tolerated, Some(1));
         assert_eq!(verdict.faults, [(3, fault)]);
+    }
+}
+
+#[test]
+fn follower_without_a_link_to_another_does_not_count() {
+    for (voters, hears, failures) in [(3, vec![0], 0), (5, vec![0], 1), (5, vec![0, 3, 4], 1)] {
+        let mut view = view(voters);
+        view.members[2].contact = reporting(|report| report.hears.clone_from(&hears));
+
+        let verdict = judge(&view);
+        assert_eq!(verdict.faults, [(2, Fault::Partitioned)]);
+        assert_eq!(verdict.failures_tolerated, Some(failures));
     }
 }
 
@@ -174,7 +190,7 @@ fn backup_fails_if_the_leader_lacks_the_settings_of_its_followers() {
     view.members[1].contact = reporting(|report| report.has_backup = true);
 
     let verdict = judge(&view);
-    assert_eq!(verdict.backup, Backup::Failing);
+    assert_eq!(verdict.backup.as_str(), "failing");
     assert_eq!(verdict.health(), Health::Degraded);
 }
 
@@ -207,12 +223,15 @@ fn encoding_of_a_report_does_not_change() {
     view.has_space_alarm = true;
     view.members[2].contact = Contact::Lost;
     let report = Report {
-        member: WORKS,
+        valid_ms: 100,
+        member: working(),
         verdict: Some(judge(&view)),
     };
 
     assert_eq!(
         encoded(&report),
-        [1, 0, 0, 0, 0, 0, 1, 3, 4, 1, 0, 1, 2, 1, 1]
+        [
+            100, 1, 0, 0, 0, 0, 0, 5, 0, 1, 2, 3, 4, 1, 3, 4, 1, 0, 1, 2, 1, 1
+        ]
     );
 }

@@ -123,6 +123,8 @@ pub enum Fault {
     Out,
     /// It serves, but some of its data is damaged.
     Damaged,
+    /// It serves, but lacks a link to another voter, which an election may need.
+    Partitioned,
 }
 
 impl Fault {
@@ -139,6 +141,7 @@ impl Fault {
             Self::Leaving => "leaving",
             Self::Out => "out",
             Self::Damaged => "damaged",
+            Self::Partitioned => "partitioned",
         }
     }
 
@@ -156,6 +159,8 @@ pub enum Backup {
     Ok,
     /// A restore would fail, lack writes, or need a choice.
     Failing,
+    /// It fails, because only other members than the leader have its settings.
+    OffOnLeader,
     /// No leader has checked the archive yet.
     Unknown,
 }
@@ -167,14 +172,14 @@ impl Backup {
         match self {
             Self::Off => "off",
             Self::Ok => "ok",
-            Self::Failing => "failing",
+            Self::Failing | Self::OffOnLeader => "failing",
             Self::Unknown => "unknown",
         }
     }
 }
 
 /// What a member says about itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct MemberReport {
     pub serving: Serving,
     pub has_stalled_disk: bool,
@@ -183,17 +188,21 @@ pub(super) struct MemberReport {
     /// The resource for which it rejects writes.
     pub shortage: Option<Resource>,
     pub has_backup: bool,
+    /// The peers from which it has a current report.
+    pub hears: Vec<u64>,
 }
 
 impl MemberReport {
     /// Returns whether the member completes the requests of its clients.
-    pub const fn serves(self) -> bool {
+    pub const fn serves(&self) -> bool {
         matches!(self.serving, Serving::Serving | Serving::DiskStalled)
     }
 }
 
 /// What a member sends to its peers with each ping.
 pub(super) struct Report {
+    /// How long the report is current. That depends on the sender's election timeout.
+    pub valid_ms: u64,
     pub member: MemberReport,
     /// Only the leader sends one.
     pub verdict: Option<Verdict>,
@@ -229,6 +238,7 @@ codec! {
         7 = Leaving,
         8 = Out,
         9 = Damaged,
+        10 = Partitioned,
     }
 
     enum Backup {
@@ -236,9 +246,10 @@ codec! {
         2 = Ok,
         3 = Failing,
         4 = Unknown,
+        5 = OffOnLeader,
     }
 
     struct Verdict { state, failures_tolerated, faults, backup }
-    struct MemberReport { serving, has_stalled_disk, has_full_volume, is_damaged, shortage, has_backup }
-    struct Report { member, verdict }
+    struct MemberReport { serving, has_stalled_disk, has_full_volume, is_damaged, shortage, has_backup, hears }
+    struct Report { valid_ms, member, verdict }
 }

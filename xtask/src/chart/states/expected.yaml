@@ -121,6 +121,11 @@ scaling:
   finally:
     Voters: 3
     Members at fault: {}
+mixed timeouts:
+  alerts: []
+  verdict: {is: healthy, tolerates: 1}
+  finally:
+    Members at fault: {}
 voter frozen:
   alerts: [QuorateMemberDown]
   verdict: {is: degraded, tolerates: 0, faults: {m2: unreachable}, silent: [2], survives_a_kill: false}

@@ -29,13 +29,14 @@ use world::{PATIENCE, Setup, World};
 
 type State = fn(Setup<'_>) -> Result<()>;
 
-const STATES: [(&str, State); 24] = [
+const STATES: [(&str, State); 25] = [
     ("busy", busy),
     ("idle", |setup| setup.start()?.check()),
     ("rolling restart", rolling_restart),
     ("learner down", learner_down),
     ("voter down", voter_down),
     ("scaling", scaling),
+    ("mixed timeouts", mixed_timeouts),
     ("voter frozen", voter_frozen),
     ("voter cut off", |setup| {
         bad_links(setup, &[2], Link::Frozen)
@@ -220,6 +221,14 @@ fn scaling(setup: Setup<'_>) -> Result<()> {
     wait::until("the voter to be removed", PATIENCE, || {
         world.quorate(&line).is_ok()
     })?;
+    world.check()
+}
+
+/// One member reports its state ten times less often than the others.
+fn mixed_timeouts(setup: Setup<'_>) -> Result<()> {
+    let mut world = setup.start()?.loaded();
+    world.cluster.stop(2)?;
+    world.cluster.start_member(2, "--election-timeout=10000")?;
     world.check()
 }
 
