@@ -4,6 +4,7 @@
 
 pub mod contexts;
 pub mod endpoints;
+pub mod http;
 pub mod login;
 pub mod security;
 
@@ -63,7 +64,7 @@ impl Client {
         Ok(Client::of(&api.with_timeout(common.client_timeout())))
     }
 
-    /// Returns a client of the members' admin ports, which have no users.
+    /// Returns a client that does not log in, as for the members' admin ports, which have no users.
     pub fn for_admin(common: &Common, endpoints: Endpoints) -> Result<Client, Failure> {
         let login = login::LoginArgs { login: None };
         Client::new(&Common {

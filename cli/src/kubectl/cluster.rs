@@ -67,20 +67,6 @@ impl Kubectl {
         serde_json::from_str(&text)
             .map_err(|why| Failure::refused(format!("kubectl did not print JSON: {why}")))
     }
-
-    /// Returns whether an operator Deployment is available, or `None` if that is unknown.
-    pub async fn has_operator(&self) -> Option<bool> {
-        let selector = "--selector=app.kubernetes.io/name=quorate-operator";
-        let list = self
-            .get(&["deployments", "--all-namespaces", selector])
-            .await
-            .ok()?;
-        let mut deployments = list["items"].as_array()?.iter();
-        Some(
-            deployments
-                .any(|deployment| deployment["status"]["availableReplicas"].as_i64() > Some(0)),
-        )
-    }
 }
 
 pub fn not_run(why: std::io::Error) -> Failure {

@@ -11,12 +11,12 @@ use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 use tonic::body::Body;
-use tonic::client::GrpcService as _;
 use tonic::transport::Channel;
 
 use super::cluster::Cluster;
 use super::tunnel::Tunnel;
 use crate::client::Client;
+use crate::client::http::send;
 use crate::failure::Failure;
 
 struct Gate {
@@ -120,15 +120,6 @@ impl Gate {
             )
         })
     }
-}
-
-/// Sends a plain HTTP request over a gRPC channel.
-pub async fn send(
-    mut channel: Channel,
-    request: Request<Body>,
-) -> Result<Response<Body>, tonic::transport::Error> {
-    std::future::poll_fn(|task| channel.poll_ready(task)).await?;
-    channel.call(request).await
 }
 
 /// Returns an error response in the JSON format that the console expects.

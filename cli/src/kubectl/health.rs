@@ -6,7 +6,6 @@ use serde::Serialize;
 
 use super::advice::{self, Kind};
 use super::cluster::Cluster;
-use super::verdict::Verdict;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Health {
@@ -45,36 +44,6 @@ pub struct Assessment<'a> {
     pub is_current: bool,
     /// The conditions to report, the most urgent first.
     pub findings: Vec<Finding<'a>>,
-}
-
-/// Who vouches for a status that says that the cluster is healthy.
-#[derive(Debug)]
-pub enum Witness {
-    /// An operator runs, or the status claims no health.
-    Operator,
-    /// No operator is known to run, so the members were asked.
-    Members(Option<Verdict>),
-}
-
-impl Witness {
-    /// Returns the health that replaces the one in the status, if the witness does not confirm it.
-    pub fn objection(&self) -> Option<Health> {
-        let Self::Members(verdict) = self else {
-            return None;
-        };
-        match verdict.as_ref().map(|it| it.verdict.as_str()) {
-            Some("healthy") => None,
-            Some("unknown") | None => Some(Health::Unknown),
-            Some(_) => Some(Health::Unhealthy),
-        }
-    }
-
-    pub const fn verdict(&self) -> Option<&Verdict> {
-        match self {
-            Self::Members(verdict) => verdict.as_ref(),
-            Self::Operator => None,
-        }
-    }
 }
 
 pub fn assess(cluster: &Cluster) -> Assessment<'_> {

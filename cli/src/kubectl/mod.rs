@@ -15,7 +15,7 @@ mod requests;
 mod status;
 mod switch;
 mod tunnel;
-mod verdict;
+mod witness;
 
 use std::ffi::OsString;
 use std::path::PathBuf;

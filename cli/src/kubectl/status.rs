@@ -11,10 +11,9 @@ use serde_json::{Value, json};
 
 use super::advice::Kind;
 use super::cluster::{Cluster, Kubectl};
-use super::health::{Assessment, Finding, Health, Witness, assess, filled};
+use super::health::{Assessment, Finding, Health, assess, filled};
 use super::keyspace::Tenant;
-use super::verdict::ask_members;
-use crate::commands::cluster::status::headline;
+use super::witness::{Operators, Witness};
 use crate::failure::Failure;
 use crate::output::colours::Colours;
 use crate::output::text::printable;
@@ -29,8 +28,9 @@ const UNSEEN: &str = "The operator has not seen the latest spec. If this lasts, 
 const NO_OPERATOR: &str =
     "warning: no operator is running in this Kubernetes cluster, so the status may be out of date";
 
-const UNCONFIRMED: &str = "No running operator was found, so the status of the KvCluster may be out \
-    of date.\nDo: kubectl get pods -A -l app.kubernetes.io/name=quorate-operator";
+const UNCONFIRMED: &str = "The status of the KvCluster may be out of date. Its operator does not \
+    run, or you may not list Deployments in all namespaces to find it.\nDo: Check the Deployment \
+    with the label app.kubernetes.io/name=quorate-operator.";
 
 const NO_VERDICT: &str = "No member has given a verdict. They may be down or older than 0.4.0, or you \
     may lack the permission to forward a port and to read the client certificate.";
@@ -73,13 +73,14 @@ pub async fn run(kubectl: Kubectl, options: Options) -> Result<ExitCode, Failure
             false => Ok(vec![Cluster::find(kubectl.clone(), options.name).await?]),
         }
     };
-    let (clusters, has_operator) = tokio::join!(find, kubectl.has_operator());
+    let (clusters, operators) = tokio::join!(find, Operators::find(&kubectl));
     let clusters = clusters?;
+    let has_operator = operators.as_ref().map(|it| !it.is_empty());
     if has_operator == Some(false) {
         eprintln!("{NO_OPERATOR}");
     }
 
-    let witnesses = stream::iter(&clusters).map(|it| witness(it, has_operator));
+    let witnesses = stream::iter(&clusters).map(|it| Witness::of(it, operators.as_ref()));
     let witnesses: Vec<Witness> = witnesses.buffered(ASKED_MAX).collect().await;
     let judged = Vec::from_iter(clusters.iter().zip(&witnesses));
     let is_healthy = (judged.iter()).all(|(it, witness)| health(it, witness) == Health::Healthy);
@@ -129,13 +130,6 @@ pub async fn run(kubectl: Kubectl, options: Options) -> Result<ExitCode, Failure
     Ok(ExitCode::from(u8::from(!is_healthy)))
 }
 
-async fn witness(cluster: &Cluster, has_operator: Option<bool>) -> Witness {
-    match has_operator == Some(true) || assess(cluster).health != Health::Healthy {
-        true => Witness::Operator,
-        false => Witness::Members(ask_members(cluster).await),
-    }
-}
-
 fn health(cluster: &Cluster, witness: &Witness) -> Health {
     witness
         .objection()
@@ -144,9 +138,9 @@ fn health(cluster: &Cluster, witness: &Witness) -> Health {
 
 /// Returns the report on a cluster whose healthy status no member confirms.
 fn unconfirmed(cluster: &Cluster, health: Health, witness: &Witness) -> String {
-    let said = witness.verdict().map_or(NO_VERDICT.to_owned(), |it| {
-        format!("The members say: {}", headline(&it.verdict, &it.summary))
-    });
+    let said = witness
+        .verdict()
+        .map_or(NO_VERDICT.to_owned(), |it| format!("The members say: {it}"));
     let text = format!(
         "{}: {}.\n\n{}\n\n{}",
         cluster.name,
@@ -347,9 +341,9 @@ fn rows(text: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::super::verdict::Verdict;
     use super::super::{Plugin, advice};
     use super::*;
+    use crate::commands::cluster::verdict::Verdict;
     use clap::Parser as _;
 
     /// Returns a seven-member cluster with these conditions. Its second member is not ready.

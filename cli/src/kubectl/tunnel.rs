@@ -11,7 +11,6 @@ use std::process::Stdio;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use http_body_util::{BodyExt as _, Limited};
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -19,7 +18,6 @@ use tokio::process::Child;
 use tokio::task::JoinSet;
 
 use super::cluster::{Cluster, Kubectl, not_run};
-use super::console::send;
 use crate::client::Client;
 use crate::client::endpoints::Endpoints;
 use crate::client::login::LoginArgs;
@@ -104,12 +102,7 @@ impl Tunnel {
 pub async fn status_of<T: DeserializeOwned>(cluster: &Cluster, pod: &str) -> Option<T> {
     let ask = async {
         let tunnel = Tunnel::open(cluster, pod).await.ok()?;
-        let channel = Client::new(&tunnel.common).ok()?.channel().await.ok()?;
-        let request = http::Request::get("/status")
-            .body(tonic::body::Body::empty())
-            .ok()?;
-        let body = Limited::new(send(channel, request).await.ok()?.into_body(), 1 << 20);
-        serde_json::from_slice(&body.collect().await.ok()?.to_bytes()).ok()
+        Client::new(&tunnel.common).ok()?.status_page().await
     };
     tokio::time::timeout(3 * TIMEOUT_DEFAULT, ask).await.ok()?
 }

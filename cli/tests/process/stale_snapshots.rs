@@ -81,8 +81,15 @@ fn password_login_without_a_leader_names_the_ways_that_need_none() {
     cluster.kill(2);
     wait_for("the member to lose its leader", || {
         let status = harness::json(cluster.port(0), "GET", "/status", "");
-        status.is_ok_and(|(_, status)| status["leader_id"] == "0")
+        status
+            .is_ok_and(|(_, status)| status["leader_id"] == "0" && status["serving"] == "no-quorum")
     });
+
+    let said = shell::run(&cluster, &format!("! quorate status {root} 2>&1"));
+    assert!(
+        said.starts_with("Unavailable. The cluster has no quorum"),
+        "{said}"
+    );
 
     for (line, remedy) in [
         ("status", "`/status`"),

@@ -18,7 +18,9 @@ fn roles(cluster: &Cluster) -> [usize; 3] {
         leader = (0..3).find(|slot| status(cluster, *slot)["role"] == "leader");
         leader.is_some()
     });
-    [0, 1, 2].map(|step| (leader.unwrap() + step) % 3)
+
+    let leader = leader.expect("the wait has found one");
+    [0, 1, 2].map(|step| (leader + step) % 3)
 }
 
 /// Waits until `quorate status` on a member starts with `verdict` and contains every part.

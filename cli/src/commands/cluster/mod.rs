@@ -11,3 +11,4 @@ pub mod probe;
 pub mod report;
 pub mod status;
 pub mod switch;
+pub mod verdict;

@@ -1,5 +1,7 @@
 //! `quorate status`: shows the verdict on the cluster's health, and the status of each endpoint.
 
+use std::time::Duration;
+
 use clap::Args;
 use futures_util::future::join_all;
 use quorate_api::client::{Endpoint, Kind};
@@ -8,7 +10,9 @@ use quorate_api::upgrade::v1::{ClusterHealth, VersionsResponse};
 use serde_json::{Value, json};
 use tonic::Status;
 
+use super::verdict::{Opinion, Verdict, best};
 use super::{feature_level, member};
+use crate::client::endpoints::Endpoints;
 use crate::client::{Client, login_remedy, rpc};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
@@ -17,6 +21,9 @@ use crate::output::{self, Printer, Table, header, hex, size, wrapped};
 
 const LOGIN_NEEDS_LEADER: &str = "A login with a password needs a leader. Start the members that are \
                                   down. Without a login, `/status` on the client port shows the state.";
+
+/// How long an endpoint whose call has failed gets to return `/status`.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Options of `status`.
 #[derive(Args, Debug)]
@@ -56,7 +63,11 @@ pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
     let reports = join_all(endpoints.iter().map(|endpoint| report(&client, endpoint))).await;
     let answers = Vec::from_iter(endpoints.into_iter().zip(reports));
     let printer = Printer::new(common, Format::Table);
-    print_verdict(&printer, &answers)?;
+    if printer.format() != Format::Json
+        && let Some(verdict) = verdict(common, &answers).await
+    {
+        print_verdict(&printer, &verdict)?;
+    }
     print(&printer, &answers)?;
     for (endpoint, answer) in &answers {
         let warnings = answer.iter().flat_map(|answer| {
@@ -117,6 +128,18 @@ impl Report {
         self.release.as_ref()?.health.as_ref()
     }
 
+    fn opinion(&self) -> Option<Opinion> {
+        let health = self.health()?;
+        Some(Opinion {
+            health: Verdict {
+                verdict: health.verdict.clone(),
+                summary: health.summary.clone(),
+            },
+            leader_id: hex(self.status.leader),
+            term: self.status.raft_term,
+        })
+    }
+
     fn name(&self) -> Option<&str> {
         let own = self.status.header.as_ref()?.member_id;
         let members = &self.release.as_ref()?.members;
@@ -147,45 +170,35 @@ pub async fn of_member(client: &Client, endpoint: &Endpoint) -> Result<StatusRes
     client.ask(endpoint, call).await
 }
 
-/// Prints the verdict of the member that knows best: one that has a leader, in the latest term.
-fn print_verdict(
-    printer: &Printer,
+/// Returns the best verdict. If no call has given one, it reads `/status`, which needs no login.
+async fn verdict(
+    common: &Common,
     answers: &[(Endpoint, Result<Report, Status>)],
-) -> Result<(), Failure> {
+) -> Option<Verdict> {
     let reports = answers.iter().filter_map(|(_, it)| it.as_ref().ok());
-    let verdicts = reports.filter_map(|report| Some((report.health()?, &report.status)));
-    let best = verdicts.max_by_key(|(health, status)| {
-        let is_known = health.verdict != "unknown";
-        (status.leader != 0, is_known, status.raft_term)
-    });
-    let Some((health, _)) = best else {
-        return Ok(());
-    };
-
-    let text = headline(&health.verdict, &health.summary);
-    match printer.format() {
-        Format::Json => Ok(()),
-        Format::Table if printer.terminal() => {
-            let text = wrapped(&printable(&text));
-            printer.painted_line(&format!("{text}\n"))
-        }
-        // Scripts depend on the lines of standard output.
-        Format::Table | Format::Simple => {
-            eprintln!("{}", printable(&text));
-            Ok(())
-        }
+    if let Some(verdict) = best(reports.filter_map(Report::opinion)) {
+        return Some(verdict);
     }
+
+    let failed = answers.iter().filter(|(_, answer)| answer.is_err());
+    let opinions = join_all(failed.map(async |(endpoint, _)| {
+        let member = Client::for_admin(common, Endpoints(vec![endpoint.clone()])).ok()?;
+        tokio::time::timeout(PAGE_TIMEOUT, member.status_page())
+            .await
+            .ok()?
+    }));
+    best(opinions.await.into_iter().flatten())
 }
 
-/// Joins a verdict such as `no-space` and its summary, as in "No space. Writes are rejected".
-pub fn headline(verdict: &str, summary: &str) -> String {
-    let words = verdict.replace('-', " ");
-    let mut letters = words.chars();
-    let first = letters.next().map(|letter| letter.to_ascii_uppercase());
-    format!(
-        "{}. {summary}",
-        String::from_iter(first.into_iter().chain(letters))
-    )
+fn print_verdict(printer: &Printer, verdict: &Verdict) -> Result<(), Failure> {
+    let text = verdict.to_string();
+    if printer.format() == Format::Table && printer.terminal() {
+        return printer.painted_line(&format!("{}\n", wrapped(&printable(&text))));
+    }
+
+    // Scripts depend on the lines of standard output.
+    eprintln!("{}", printable(&text));
+    Ok(())
 }
 
 fn print(printer: &Printer, answers: &[(Endpoint, Result<Report, Status>)]) -> Result<(), Failure> {
