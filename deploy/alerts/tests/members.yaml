@@ -282,6 +282,56 @@ tests:
         eval_time: 6m
         exp_samples:
           - {labels: '{alertname="QuorateMemberDown", pod="orders-2"}', value: 1}
+  - name: outages that are too short for their own alert page through the failed requests
+    interval: 1m
+    input_series:
+      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x60'
+      - series: 'quorate_cluster_health{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", verdict="healthy"}'
+        values: '1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0'
+      - series: 'grpc_server_handled_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", grpc_service="etcdserverpb.KV", grpc_method="Put", grpc_code="Unavailable"}'
+        values: '0+600x30'
+    promql_expr_test:
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="QuorateRequestsFailingBadly"}', value: 1}
+  - name: a member before 0.4.0 that lacks a leader warns, and its CORRUPT alarm pages
+    interval: 1m
+    input_series:
+      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x60'
+      - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x60'
+      - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '0x10 1x50'
+      - series: 'etcd_debugging_server_alarms{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", alarm_type="CORRUPT"}'
+        values: '_x20 1x10'
+    promql_expr_test:
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="QuorateMemberDown", pod="orders-1"}', value: 1}
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 24m
+        exp_samples:
+          - {labels: '{alertname="QuorateNotAvailable"}', value: 1}
+  - name: a member before 0.4.0 does not hide an outage that the leader reports
+    interval: 1m
+    input_series:
+      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x60'
+      - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x60'
+      - series: 'quorate_cluster_health{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", verdict="unavailable"}'
+        values: '1x60'
+      - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '1x60'
+    promql_expr_test:
+      - expr: sum by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="QuorateNotAvailable"}', value: 1}
   - name: one election is normal
     interval: 1m
     input_series:

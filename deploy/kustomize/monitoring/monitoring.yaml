@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest d317d162692cbad4. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest e0833fd31f2c17b6. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -92,7 +92,12 @@ spec:
               "pod", "$1", "member", "(.*)"
             )
               or on (namespace, cluster)
-            1 - up{job="quorate-member"} > 0
+            (
+              1 - up{job="quorate-member"} > 0
+                or
+              1 - etcd_server_has_leader{job="quorate-member"} > 0
+                and on (namespace, cluster) etcd_server_has_leader{job="quorate-member"} == 1
+            )
           )
         for: 5m
         labels:
@@ -107,7 +112,13 @@ spec:
           group by (namespace, cluster) (up{job="quorate-member"})
             unless on (namespace, cluster) quorate_cluster_health{job="quorate-member", verdict=~"healthy|degraded|no-space"} == 1
             unless on (namespace, cluster) (
-              etcd_server_has_leader{job="quorate-member"} == 1 unless ignoring (verdict) quorate_cluster_health{job="quorate-member"}
+              etcd_server_has_leader{job="quorate-member"} == 1
+                unless ignoring (verdict) quorate_cluster_health{job="quorate-member"}
+                unless on (namespace, cluster) etcd_debugging_server_alarms{job="quorate-member", alarm_type="CORRUPT"} == 1
+                unless on (namespace, cluster) (
+                  quorate_cluster_health{job="quorate-member", verdict="unavailable"} == 1
+                    and ignoring (verdict) etcd_server_has_leader{job="quorate-member"} == 1
+                )
             )
             unless on (namespace, cluster) max_over_time(quorate_backup_standby_lag_seconds{job="quorate-member"}[5m]) > 0
         for: 1m
@@ -124,7 +135,7 @@ spec:
           group by (namespace, cluster) (
             quorate_cluster_health{job="quorate-member", verdict="no-space"} == 1
               or
-            (quorate_server_shortage{job="quorate-member"} == 1 or etcd_debugging_server_alarms{job="quorate-member"} == 1)
+            (quorate_server_shortage{job="quorate-member"} == 1 or etcd_debugging_server_alarms{job="quorate-member", alarm_type="NOSPACE"} == 1)
               unless on (namespace, cluster, pod) quorate_cluster_health{job="quorate-member"}
           )
         for: 1m
@@ -177,7 +188,7 @@ spec:
               rate(grpc_server_handled_total{job="quorate-member"}[5m])
             )
             > 0.01
-            unless on (namespace, cluster) max_over_time(ALERTS{alertname=~"QuorateNotAvailable|QuorateOutOfSpace"}[5m])
+            unless on (namespace, cluster) max_over_time(ALERTS{alertname=~"QuorateNotAvailable|QuorateOutOfSpace", alertstate="firing"}[5m])
         for: 10m
         labels:
           severity: warning
@@ -198,7 +209,7 @@ spec:
               rate(grpc_server_handled_total{job="quorate-member"}[5m])
             )
             > 0.05
-            unless on (namespace, cluster) max_over_time(ALERTS{alertname=~"QuorateNotAvailable|QuorateOutOfSpace"}[5m])
+            unless on (namespace, cluster) max_over_time(ALERTS{alertname=~"QuorateNotAvailable|QuorateOutOfSpace", alertstate="firing"}[5m])
         for: 5m
         labels:
           severity: critical
@@ -535,7 +546,7 @@ spec:
           max by (namespace, cluster) (quorate_operator_cluster_members_ready)
             < max by (namespace, cluster) (quorate_operator_cluster_members_desired)
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
-            unless on (namespace, cluster) ALERTS{alertname=~"QuorateMemberDown|QuorateNotAvailable|QuorateQuorumLost"}
+            unless on (namespace, cluster) ALERTS{alertname=~"QuorateMemberDown|QuorateNotAvailable|QuorateQuorumLost", alertstate="firing"}
             unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason=~"Standby|Hibernated"}
         for: 10m
         labels:

@@ -1,5 +1,5 @@
 # The operator for its own namespace only, with Roles instead of ClusterRoles.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest d317d162692cbad4. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest e0833fd31f2c17b6. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:

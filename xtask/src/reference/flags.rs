@@ -12,7 +12,7 @@ const INTRODUCTION: &str = "\
 
 `quorate node` runs one member and accepts etcd's flags. You can also set a flag through an
 environment variable: `--data-dir` is `ETCD_DATA_DIR`. With `--config-file`, the member reads its
-flags from that file and ignores all other flags and variables.
+flags from that file and ignores all other flags and variables, which it names in a warning.
 
 [Static clusters](../operations/static-clusters.md) shows complete command lines, and
 [Differences from etcd](etcd-differences.md) lists the settings that behave differently.

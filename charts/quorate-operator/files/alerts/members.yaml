@@ -6,6 +6,7 @@ groups:
   - name: quorate-members
     rules:
       # A member without a quorum blames the others, so only the verdicts of a serving cluster count.
+      # If they name no member, a failed scrape or a missing leader counts, as for members before 0.4.0.
       - alert: QuorateMemberDown
         expr: |
           max by (namespace, cluster, pod) (
@@ -15,7 +16,12 @@ groups:
               "pod", "$1", "member", "(.*)"
             )
               or on (namespace, cluster)
-            1 - up{job="quorate-member"} > 0
+            (
+              1 - up{job="quorate-member"} > 0
+                or
+              1 - etcd_server_has_leader{job="quorate-member"} > 0
+                and on (namespace, cluster) etcd_server_has_leader{job="quorate-member"} == 1
+            )
           )
         for: 5m
         labels:
@@ -24,14 +30,20 @@ groups:
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is down, or does not serve.
           description: The cluster tolerates one failure fewer if it is a voter. `quorate status` gives the reason. Stop no other member.
           runbook_url: docs/runbook.md#quoratememberdown
-      # Members before 0.4.0 give no verdict, so their leader stands for one. A standby runs no Raft,
-      # and the range covers a restart of its pod.
+      # Members before 0.4.0 give no verdict, so their leader stands for one unless an outage is known.
+      # A standby runs no Raft, and the range covers a restart of its pod.
       - alert: QuorateNotAvailable
         expr: |
           group by (namespace, cluster) (up{job="quorate-member"})
             unless on (namespace, cluster) quorate_cluster_health{job="quorate-member", verdict=~"healthy|degraded|no-space"} == 1
             unless on (namespace, cluster) (
-              etcd_server_has_leader{job="quorate-member"} == 1 unless ignoring (verdict) quorate_cluster_health{job="quorate-member"}
+              etcd_server_has_leader{job="quorate-member"} == 1
+                unless ignoring (verdict) quorate_cluster_health{job="quorate-member"}
+                unless on (namespace, cluster) etcd_debugging_server_alarms{job="quorate-member", alarm_type="CORRUPT"} == 1
+                unless on (namespace, cluster) (
+                  quorate_cluster_health{job="quorate-member", verdict="unavailable"} == 1
+                    and ignoring (verdict) etcd_server_has_leader{job="quorate-member"} == 1
+                )
             )
             unless on (namespace, cluster) max_over_time(quorate_backup_standby_lag_seconds{job="quorate-member"}[5m]) > 0
         for: 1m
@@ -47,7 +59,7 @@ groups:
           group by (namespace, cluster) (
             quorate_cluster_health{job="quorate-member", verdict="no-space"} == 1
               or
-            (quorate_server_shortage{job="quorate-member"} == 1 or etcd_debugging_server_alarms{job="quorate-member"} == 1)
+            (quorate_server_shortage{job="quorate-member"} == 1 or etcd_debugging_server_alarms{job="quorate-member", alarm_type="NOSPACE"} == 1)
               unless on (namespace, cluster, pod) quorate_cluster_health{job="quorate-member"}
           )
         for: 1m
@@ -96,7 +108,7 @@ groups:
               rate(grpc_server_handled_total{job="quorate-member"}[5m])
             )
             > 0.01
-            unless on (namespace, cluster) max_over_time(ALERTS{alertname=~"QuorateNotAvailable|QuorateOutOfSpace"}[5m])
+            unless on (namespace, cluster) max_over_time(ALERTS{alertname=~"QuorateNotAvailable|QuorateOutOfSpace", alertstate="firing"}[5m])
         for: 10m
         labels:
           severity: warning
@@ -115,7 +127,7 @@ groups:
               rate(grpc_server_handled_total{job="quorate-member"}[5m])
             )
             > 0.05
-            unless on (namespace, cluster) max_over_time(ALERTS{alertname=~"QuorateNotAvailable|QuorateOutOfSpace"}[5m])
+            unless on (namespace, cluster) max_over_time(ALERTS{alertname=~"QuorateNotAvailable|QuorateOutOfSpace", alertstate="firing"}[5m])
         for: 5m
         labels:
           severity: critical

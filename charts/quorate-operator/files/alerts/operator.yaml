@@ -24,7 +24,7 @@ groups:
           max by (namespace, cluster) (quorate_operator_cluster_members_ready)
             < max by (namespace, cluster) (quorate_operator_cluster_members_desired)
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
-            unless on (namespace, cluster) ALERTS{alertname=~"QuorateMemberDown|QuorateNotAvailable|QuorateQuorumLost"}
+            unless on (namespace, cluster) ALERTS{alertname=~"QuorateMemberDown|QuorateNotAvailable|QuorateQuorumLost", alertstate="firing"}
             unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason=~"Standby|Hibernated"}
         for: 10m
         labels:
