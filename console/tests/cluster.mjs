@@ -45,12 +45,13 @@ export async function until(what, holds) {
 export class Store {
   token = "";
 
-  constructor(port) {
+  constructor(port, headers = {}) {
     this.origin = `http://localhost:${port}`;
+    this.headers = headers;
   }
 
   async call(path, body = {}) {
-    const headers = this.token ? { authorization: this.token } : {};
+    const headers = { ...this.headers, ...(this.token && { authorization: this.token }) };
     const response = await fetch(`${this.origin}/v3/${path}`, {
       method: "POST",
       body: JSON.stringify(body),

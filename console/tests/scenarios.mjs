@@ -844,7 +844,7 @@ export const withoutUsers = {
   async "the console opens on an overview, whose charts follow a load"({ reader, store }) {
     await underLoad(store, async () => {
       await reader.page.goto(`${store.origin}/console/`);
-      await reader.see("All 3 members are reachable");
+      await reader.see("All 3 members serve");
       await reader.role("banner").getByText("example", { exact: true }).waitFor();
       await reader.role("region", "Recent changes").getByText("shop/carts/").first().waitFor();
       for (const [chart, at] of [
@@ -1107,7 +1107,8 @@ export const withUsers = {
       await store.call("auth/user/add", { name, password: `${name}'s word` });
       const request = { name, settings: { clients: [name], ...limit } };
       const { generation } = await until("keyspaces", () => store.call("keyspace/set", request));
-      const client = new Store(new URL(store.origin).port);
+      // The removal of a keyspace closes its connections, so root must not reuse one.
+      const client = new Store(new URL(store.origin).port, { connection: "close" });
       await client.logIn(name);
       tenants.push({ name, generation, client });
     }
