@@ -229,6 +229,10 @@ fn mixed_timeouts(setup: Setup<'_>) -> Result<()> {
     let mut world = setup.start()?.loaded();
     world.cluster.stop(2)?;
     world.cluster.start_member(2, "--election-timeout=10000")?;
+
+    // Its first complete report takes five seconds, which the shortened rules take for minutes.
+    std::thread::sleep(Duration::from_secs(10));
+    world.began = wait::now();
     world.check()
 }
 

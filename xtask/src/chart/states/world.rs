@@ -41,7 +41,8 @@ pub struct World<'a> {
     pub cluster: Cluster,
     pub setup: Setup<'a>,
     started: f64,
-    began: Instant,
+    /// Alerts and panels before this time are not checked.
+    pub began: Instant,
 }
 
 impl<'a> Setup<'a> {
