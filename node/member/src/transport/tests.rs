@@ -316,8 +316,8 @@ fn at_most_once_messages_are_not_kept_for_a_later_connection() {
     assert_eq!(b.recorder.state.lock().delivered, [(1, ping)]);
     assert_eq!(
         once.len(),
-        13,
-        "a forward, every call, and the messages of protocols 6 and 7"
+        14,
+        "a forward, every call, and the messages of protocols 6 to 8"
     );
 }
 
