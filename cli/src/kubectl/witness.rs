@@ -8,8 +8,8 @@ use super::health::{Health, assess};
 use super::tunnel::status_of;
 use crate::commands::cluster::verdict::{Verdict, best};
 
-/// The arguments of each operator that has an available pod.
-pub struct Operators(Vec<Vec<String>>);
+/// The `args` of each operator that has an available pod.
+pub struct Operators(Vec<Value>);
 
 impl Operators {
     /// Returns `None` if the user may not list Deployments in all namespaces.
@@ -22,8 +22,7 @@ impl Operators {
         let available =
             deployments.filter(|it| it["status"]["availableReplicas"].as_i64() > Some(0));
         let args_of = |deployment: &Value| {
-            let args = &deployment["spec"]["template"]["spec"]["containers"][0]["args"];
-            serde_json::from_value(args.clone()).unwrap_or_default()
+            deployment["spec"]["template"]["spec"]["containers"][0]["args"].clone()
         };
         Some(Self(Vec::from_iter(available.map(args_of))))
     }
@@ -39,9 +38,15 @@ impl Operators {
 }
 
 /// Of the forms of a label selector, it understands only `KEY=VALUE`. Any other does not match.
-fn manages(args: &[String], cluster: &Cluster) -> bool {
+fn manages(args: &Value, cluster: &Cluster) -> bool {
+    // An operator that gets its flags in another way may watch any namespace.
+    let Some(args) = args.as_array() else {
+        return false;
+    };
+
     let list = |flag: &str| {
-        let mut words = args.iter().flat_map(|arg| arg.splitn(2, '='));
+        let args = args.iter().filter_map(Value::as_str);
+        let mut words = args.flat_map(|arg| arg.splitn(2, '='));
         words.find(|word| *word == flag)?;
         words.next().map(|list| list.split(',').map(str::trim))
     };
@@ -122,8 +127,9 @@ mod tests {
             ("--watch-selector=team=b", false),
             ("--watch-selector=team!=a", false),
         ] {
-            let args = Vec::from_iter(line.split(' ').map(str::to_owned));
+            let args = Value::from_iter(line.split(' '));
             assert_eq!(manages(&args, &cluster), expected, "{line}");
         }
+        assert!(!manages(&Value::Null, &cluster));
     }
 }
