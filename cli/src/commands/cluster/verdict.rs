@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn member_with_a_leader_knows_better_than_one_that_takes_the_others_for_dead() {
+    fn verdict_of_a_member_with_the_latest_leader_wins() {
         let opinions = [
             opinion("healthy", "a", 2),
             opinion("no-space", "b", 3),

@@ -112,7 +112,7 @@ fn lost_learner_and_damaged_value_degrade_the_cluster_but_not_its_quorum() {
 }
 
 #[test]
-fn cluster_serves_while_a_member_that_sends_its_clients_away_completes_the_quorum() {
+fn cluster_serves_while_a_lagging_member_completes_the_quorum() {
     let mut view = view(3);
     view.members[1].contact = Contact::Lost;
     view.members[2].contact = in_state(Serving::Behind);
@@ -149,7 +149,7 @@ fn each_outage_has_its_cause_and_tolerates_nothing() {
 }
 
 #[test]
-fn followers_that_delay_every_commit_are_behind_although_they_report_no_lag() {
+fn followers_that_delay_every_commit_are_behind() {
     let mut view = view(3);
     view.members[1].lacks_entries = true;
     view.members[2].lacks_entries = true;
