@@ -324,9 +324,12 @@ impl TestCluster {
         fs::remove_dir_all(&self.slots[slot].dir).unwrap();
     }
 
+    /// Takes a snapshot of a member's directory. The member may be running.
     pub(super) fn copy_of(&self, slot: usize) -> PathBuf {
         let copy = self.root.path().join(format!("copy-{slot}"));
-        quorate_support::shell::copy_dir(&self.slots[slot].dir, &copy).unwrap();
+        let Slot { dir, gate, .. } = &self.slots[slot];
+        gate.frozen(|| quorate_support::shell::copy_dir(dir, &copy))
+            .unwrap();
         copy
     }
 

@@ -1,7 +1,7 @@
-//! A test disk that can block syncs, like a failing device or network volume, or be completely
-//! full.
+//! A test disk that can block syncs, like a failing device or network volume, be completely full,
+//! or hold still for a snapshot.
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, RwLock};
 use quorate_base::env::hooked::{Hooks, Operation};
 use quorate_base::env::{Disk, Space};
 use std::io;
@@ -14,6 +14,8 @@ pub(super) struct Gate {
     opened: Condvar,
     has_blocked: AtomicBool,
     is_full: AtomicBool,
+    /// Every change holds this for reading.
+    changes: RwLock<()>,
 }
 
 impl Gate {
@@ -36,6 +38,12 @@ impl Gate {
     /// Sets whether the disk is full. No file can grow while it is.
     pub(super) fn set_full(&self, is_full: bool) {
         self.is_full.store(is_full, Ordering::Relaxed);
+    }
+
+    /// Calls `read` while no file changes, as a snapshot of the volume would see them.
+    pub(super) fn frozen<T>(&self, read: impl FnOnce() -> T) -> T {
+        let _still = self.changes.write();
+        read()
     }
 
     /// Refuses a file that would grow from `length` to `end`.
@@ -67,6 +75,8 @@ impl Hooks for Gate {
             Operation::Sync => self.pass(path),
             _ => {}
         }
+
+        let _changing = self.changes.read();
         run()
     }
 
@@ -77,4 +87,15 @@ impl Hooks for Gate {
             ..Space::ENDLESS
         })
     }
+}
+
+#[test]
+fn snapshot_excludes_every_change() {
+    let gate = Gate::default();
+
+    let could_freeze = || Ok(gate.changes.try_write().is_some());
+    let during_rename = gate.around(Operation::Rename, "wal/spare", could_freeze);
+    assert!(!during_rename.unwrap());
+
+    assert!(gate.frozen(|| gate.changes.try_read().is_none()));
 }
