@@ -612,8 +612,8 @@ spec:
                 x-kubernetes-list-type: map
               clusterDomain:
                 description: |-
-                  DNS domain of the Kubernetes cluster, as in `cluster.local`. Immutable. Default: none;
-                  members find each other by names that end in `.svc`.
+                  DNS domain of the Kubernetes cluster, as in `cluster.local`. Immutable. Default: the domain
+                  of the operator when the cluster was created. Without one, addresses end in `.svc`.
                 maxLength: 253
                 nullable: true
                 type: string
@@ -1883,8 +1883,8 @@ spec:
               hibernate:
                 default: false
                 description: >-
-                  Stop all members and keep their volumes. `replicas` cannot be changed in that
-                  state.
+                  Stop all members and keep their volumes. A change of `replicas` waits until
+                  they run.
                 type: boolean
               image:
                 default:
@@ -3265,15 +3265,10 @@ spec:
                 minimum: 1.0
                 type: integer
               resources:
-                default:
-                  limits:
-                    memory: 1Gi
-                  requests:
-                    cpu: 100m
-                    memory: 256Mi
                 description: |-
-                  Compute resources of each member. Default: requests of 100m CPU and 256Mi memory, a limit of
-                  1Gi memory.
+                  Compute resources of each member. If the whole field is omitted, a member requests 100m CPU
+                  and 256Mi memory, and has a limit of 1Gi memory.
+                nullable: true
                 properties:
                   claims:
                     items:
@@ -6219,14 +6214,6 @@ spec:
             quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(self.status)
             && has(self.status.storage) && has(self.status.storage.capacity) &&
             quantity(self.spec.storage.size).compareTo(quantity(self.status.storage.capacity)) >= 0)
-        - message: spec.replicas cannot be changed while the cluster is hibernating
-          rule: >-
-            self.spec.replicas == oldSelf.spec.replicas || !(self.spec.hibernate ||
-            oldSelf.spec.hibernate)
-        - message: >-
-            scaling is in progress; until it finishes, spec.replicas cannot be reversed
-            past status.operation.fromReplicas
-          rule: "self.spec.replicas == oldSelf.spec.replicas || !has(self.status) || !has(self.status.operation) || !(self.status.operation.type in ['ScaleUp','ScaleDown']) || (self.status.operation.type == 'ScaleUp' ? self.spec.replicas >= self.status.operation.fromReplicas : self.spec.replicas <= self.status.operation.fromReplicas)"
         - message: >-
             bootstrap cannot be changed once the cluster exists; to restore a backup,
             create another KvCluster
@@ -7021,6 +7008,16 @@ spec:
             requests:
               cpu: 50m
               memory: 64Mi
+      tolerations:
+        # Leave a dead node at once, and not after five minutes. Its members need the operator.
+        - key: node.kubernetes.io/not-ready
+          operator: Exists
+          effect: NoExecute
+          tolerationSeconds: 0
+        - key: node.kubernetes.io/unreachable
+          operator: Exists
+          effect: NoExecute
+          tolerationSeconds: 0
 ---
 # Warns in `kubectl apply` about settings that are valid but risky.
 apiVersion: admissionregistration.k8s.io/v1

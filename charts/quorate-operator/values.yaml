@@ -39,8 +39,8 @@ logFormat: json
 
 # Maximum number of KvClusters that are reconciled concurrently.
 maxConcurrentReconciles: 8
-# DNS domain of the Kubernetes cluster, such as `cluster.local`. If empty, member addresses and
-# certificates use names that end in `.svc`.
+# DNS domain of the Kubernetes cluster, if it is not `cluster.local`. It is added to all certificates, and to
+# the member addresses of new clusters. Clusters keep it if you remove this value.
 clusterDomain: ""
 
 # Additional arguments for `quorate operator run`.
@@ -60,7 +60,8 @@ resources:
 
 # Node selector of the operator's pods.
 nodeSelector: {}
-# Tolerations of the operator's pods.
+# Tolerations of the operator's pods. Unless you tolerate that here, they leave a node as soon as it is
+# not ready or unreachable.
 tolerations: []
 # Affinity of the operator's pods.
 affinity: {}

@@ -19,6 +19,8 @@ pub struct Desired {
     pub storage_bytes: u64,
     pub when_deleted: VolumePolicy,
     pub when_scaled: VolumePolicy,
+    /// Whether the cluster shares its client CA, so that keyspaces can use it.
+    pub is_in_pool: bool,
     pub repair: Repair,
     /// If set, the operator only updates the status and handles deletion.
     pub paused: bool,

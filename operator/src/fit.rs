@@ -67,7 +67,8 @@ pub fn with_memory(spec: &KvClusterSpec, limit_bytes: u64) -> KvClusterSpec {
         }
     };
     let mut spec = spec.clone();
-    let limits = spec.resources.limits.as_mut();
+    let resources = spec.resources();
+    let limits = spec.resources.insert(resources).limits.as_mut();
     if let Some(limit) = limits.and_then(|limits| limits.get_mut("memory")) {
         raise(&mut limit.0, bytes);
     }
@@ -84,7 +85,7 @@ pub fn with_memory(spec: &KvClusterSpec, limit_bytes: u64) -> KvClusterSpec {
 
 impl Sizes {
     pub fn of(spec: &KvClusterSpec) -> Sizes {
-        let limits = spec.resources.limits.as_ref();
+        let limits = spec.resources().limits;
         let container = limits.and_then(|limits| bytes(&limits.get("memory")?.0));
         let setting = spec.config.get(MEMORY_SETTING);
         let variable = spec.env.iter().find(|it| it.name == MEMORY_VARIABLE);

@@ -65,9 +65,8 @@ pub struct ObjectView {
     pub deleting: bool,
     /// Whether the object is being deleted with `--cascade=orphan`, which keeps its pods running.
     pub orphans: bool,
-    /// Whether the object has the operator's finalizer. A platform without finalizers reports
-    /// `true` until `Step::DropFinalizer` has been applied.
-    pub finalizer: bool,
+    /// Whether the object has the operator's finalizer. `None` on a platform without finalizers.
+    pub finalizer: Option<bool>,
     /// The KvKeyspaces that have a partition in this cluster. Read only while it is being deleted.
     pub keyspaces: Seen<Vec<String>>,
     /// Whether the cluster is annotated as being replaced, so that keyspaces do not block deletion.
@@ -201,6 +200,8 @@ pub struct InstanceView {
     pub zone: Option<String>,
     /// The memory limit of the member's container. `None` if it has none, or is a local process.
     pub memory_limit_bytes: Option<u64>,
+    /// Whether the pod has been stopping for longer than a member needs, as on a dead node.
+    pub is_overdue: bool,
     /// Whether no StatefulSet owns the pod, so that none would recreate or stop it.
     pub orphan: bool,
 }

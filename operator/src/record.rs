@@ -357,7 +357,7 @@ pub enum Abort {
     /// The new member was removed outside the operator.
     Removed,
     Requested,
-    /// A lost voter must be replaced first.
+    /// A lost voter must be replaced first, or the new pod does not fit and other changes are due.
     MadeWay,
 }
 

@@ -111,6 +111,7 @@ pub fn validate(
         storage_bytes,
         when_deleted: policy(spec.storage.when_deleted),
         when_scaled: policy(spec.storage.when_scaled),
+        is_in_pool: spec.tls.client.authority_secret_name.is_some(),
         repair,
         paused: spec.paused,
         hibernate: spec.hibernate,

@@ -618,8 +618,8 @@ spec:
                 x-kubernetes-list-type: map
               clusterDomain:
                 description: |-
-                  DNS domain of the Kubernetes cluster, as in `cluster.local`. Immutable. Default: none;
-                  members find each other by names that end in `.svc`.
+                  DNS domain of the Kubernetes cluster, as in `cluster.local`. Immutable. Default: the domain
+                  of the operator when the cluster was created. Without one, addresses end in `.svc`.
                 maxLength: 253
                 nullable: true
                 type: string
@@ -1889,8 +1889,8 @@ spec:
               hibernate:
                 default: false
                 description: >-
-                  Stop all members and keep their volumes. `replicas` cannot be changed in that
-                  state.
+                  Stop all members and keep their volumes. A change of `replicas` waits until
+                  they run.
                 type: boolean
               image:
                 default:
@@ -3271,15 +3271,10 @@ spec:
                 minimum: 1.0
                 type: integer
               resources:
-                default:
-                  limits:
-                    memory: 1Gi
-                  requests:
-                    cpu: 100m
-                    memory: 256Mi
                 description: |-
-                  Compute resources of each member. Default: requests of 100m CPU and 256Mi memory, a limit of
-                  1Gi memory.
+                  Compute resources of each member. If the whole field is omitted, a member requests 100m CPU
+                  and 256Mi memory, and has a limit of 1Gi memory.
+                nullable: true
                 properties:
                   claims:
                     items:
@@ -6225,14 +6220,6 @@ spec:
             quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(self.status)
             && has(self.status.storage) && has(self.status.storage.capacity) &&
             quantity(self.spec.storage.size).compareTo(quantity(self.status.storage.capacity)) >= 0)
-        - message: spec.replicas cannot be changed while the cluster is hibernating
-          rule: >-
-            self.spec.replicas == oldSelf.spec.replicas || !(self.spec.hibernate ||
-            oldSelf.spec.hibernate)
-        - message: >-
-            scaling is in progress; until it finishes, spec.replicas cannot be reversed
-            past status.operation.fromReplicas
-          rule: "self.spec.replicas == oldSelf.spec.replicas || !has(self.status) || !has(self.status.operation) || !(self.status.operation.type in ['ScaleUp','ScaleDown']) || (self.status.operation.type == 'ScaleUp' ? self.spec.replicas >= self.status.operation.fromReplicas : self.spec.replicas <= self.status.operation.fromReplicas)"
         - message: >-
             bootstrap cannot be changed once the cluster exists; to restore a backup,
             create another KvCluster

@@ -112,6 +112,19 @@ tests:
             app.kubernetes.io/managed-by: Helm
       - exists: {path: 'metadata.labels["app.kubernetes.io/version"]'}
       - exists: {path: 'metadata.labels["helm.sh/chart"]'}
+  - it: leaves a dead node at once
+    asserts:
+      - equal:
+          path: spec.template.spec.tolerations
+          value:
+            - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 0}
+            - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 0}
+  - it: keeps the labels that the members' NetworkPolicy admits under another name
+    set: {nameOverride: other}
+    asserts:
+      - isSubset:
+          path: spec.template.metadata.labels
+          content: {app.kubernetes.io/part-of: quorate, app.kubernetes.io/component: operator}
   - it: goes where it is sent
     set:
       nodeSelector: {disk: ssd}

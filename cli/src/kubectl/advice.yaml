@@ -55,7 +55,7 @@
       kind: Problem
       meaning: A pod has not terminated, usually because its node is unreachable. Kubernetes does not start it elsewhere until the node is deleted or has the taint `node.kubernetes.io/out-of-service`.
       remedies:
-        - text: Bring the node back. If it is permanently off, delete the Node object so that the pod starts elsewhere.
+        - text: Bring the node back. If it is permanently off, replace the member with `kubectl quorate replace POD`, or delete the Node object so that the pod starts elsewhere.
 
 - title: The spec
   entries:

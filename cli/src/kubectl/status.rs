@@ -23,14 +23,14 @@ use crate::output::{COLUMNS, Table, wrapped};
 const ROWS: usize = 22;
 
 const UNSEEN: &str = "The operator has not seen the latest spec. If this lasts, check that it is \
-    running:\n  kubectl get pods -A -l app.kubernetes.io/name=quorate-operator";
+    running:\n  kubectl get pods -A -l app.kubernetes.io/part-of=quorate,app.kubernetes.io/component=operator";
 
 const NO_OPERATOR: &str =
     "warning: no operator is running in this Kubernetes cluster, so the status may be out of date";
 
 const UNCONFIRMED: &str = "The status of the KvCluster may be out of date. Its operator does not \
     run, or you may not list Deployments in all namespaces to find it.\nDo: Check the Deployment \
-    with the label app.kubernetes.io/name=quorate-operator.";
+    with the labels app.kubernetes.io/part-of=quorate and app.kubernetes.io/component=operator.";
 
 const NO_VERDICT: &str = "No member has given a verdict. They may be down or older than 0.4.0, or you \
     may lack the permission to forward a port and to read the client certificate.";

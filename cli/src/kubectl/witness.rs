@@ -14,7 +14,9 @@ pub struct Operators(Vec<Value>);
 impl Operators {
     /// Returns `None` if the user may not list Deployments in all namespaces.
     pub async fn find(kubectl: &Kubectl) -> Option<Self> {
-        let selector = "--selector=app.kubernetes.io/name=quorate-operator";
+        // The chart's `nameOverride` changes the label with the name, but not these.
+        let selector =
+            "--selector=app.kubernetes.io/part-of=quorate,app.kubernetes.io/component=operator";
         let args = ["deployments", "--all-namespaces", selector];
         let list = kubectl.get(&args).await.ok()?;
 

@@ -1,5 +1,5 @@
 # The operator for its own namespace only, with Roles instead of ClusterRoles.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest e0833fd31f2c17b6. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 3e3a850c978949c5. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -259,3 +259,13 @@ spec:
             requests:
               cpu: 50m
               memory: 64Mi
+      tolerations:
+        # Leave a dead node at once, and not after five minutes. Its members need the operator.
+        - key: node.kubernetes.io/not-ready
+          operator: Exists
+          effect: NoExecute
+          tolerationSeconds: 0
+        - key: node.kubernetes.io/unreachable
+          operator: Exists
+          effect: NoExecute
+          tolerationSeconds: 0

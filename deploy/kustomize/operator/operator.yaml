@@ -1,5 +1,5 @@
 # The operator for all namespaces.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest e0833fd31f2c17b6. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 3e3a850c978949c5. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -354,6 +354,16 @@ spec:
             requests:
               cpu: 50m
               memory: 64Mi
+      tolerations:
+        # Leave a dead node at once, and not after five minutes. Its members need the operator.
+        - key: node.kubernetes.io/not-ready
+          operator: Exists
+          effect: NoExecute
+          tolerationSeconds: 0
+        - key: node.kubernetes.io/unreachable
+          operator: Exists
+          effect: NoExecute
+          tolerationSeconds: 0
 ---
 # Warns in `kubectl apply` about settings that are valid but risky.
 apiVersion: admissionregistration.k8s.io/v1

@@ -121,19 +121,7 @@ impl Authority {
         now_s: i64,
         life_s: i64,
     ) -> Result<Issued, IssueError> {
-        self.issue_with(names, holder, &[], now_s, life_s)
-    }
-
-    /// Like `issue`. If `holder` is the client port, the certificate also has the `extra` names.
-    pub(crate) fn issue_with(
-        &self,
-        names: &ClusterNames,
-        holder: Holder,
-        extra: &[String],
-        now_s: i64,
-        life_s: i64,
-    ) -> Result<Issued, IssueError> {
-        let alternatives = names.alternatives_with(holder, extra);
+        let alternatives = names.alternatives(holder);
         self.sign(
             names.common_name(holder),
             alternatives,
@@ -153,7 +141,8 @@ impl Authority {
         self.sign(common_name, Vec::new(), Holder::Client, now_s, life_s)
     }
 
-    fn sign(
+    /// Signs a certificate with these names, for the purposes of a holder.
+    pub(crate) fn sign(
         &self,
         common_name: String,
         alternatives: Vec<String>,

@@ -83,19 +83,6 @@ impl ClusterNames {
         names
     }
 
-    /// Returns [`Self::alternatives`], and for the client port also the `extra` names.
-    pub(crate) fn alternatives_with(&self, holder: Holder, extra: &[String]) -> Vec<String> {
-        let mut names = self.alternatives(holder);
-        for name in extra.iter().filter(|_| holder == Holder::ClientPort) {
-            let address = name.parse::<std::net::IpAddr>();
-            let name = address.map_or_else(|_| name.clone(), |address| address.to_string());
-            if !names.contains(&name) {
-                names.push(name);
-            }
-        }
-        names
-    }
-
     fn members(&self, names: &mut Vec<String>) {
         for form in self.forms(&self.peer_service) {
             names.push(format!("*.{form}"));
@@ -103,8 +90,8 @@ impl ClusterNames {
         names.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
     }
 
-    /// Returns the DNS names of a Service, shortest first. The bare name is omitted: its wildcard
-    /// would cover a top-level domain, and it refers to another Service in other namespaces.
+    /// Returns the DNS names of a Service, shortest first. The bare name is omitted, because its
+    /// wildcard would cover a top-level domain.
     fn forms(&self, service: &str) -> Vec<String> {
         let namespace = &self.namespace;
         let mut forms = vec![

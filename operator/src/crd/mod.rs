@@ -36,7 +36,7 @@ pub use workload::*;
 
 pub const API_VERSION: &str = "quorate.dev/v1alpha1";
 pub const KIND: &str = "KvCluster";
-/// The finalizer that lets the operator apply the volume policy before the object is deleted.
+/// The finalizer that lets the operator delete volumes, or wait for keyspaces.
 pub const FINALIZER: &str = "quorate.dev/cleanup";
 /// Annotation: replace one member in place, `ordinal=<n>,id=<member id>`.
 pub const ANNOTATION_REPLACE_MEMBER: &str = "quorate.dev/replace-member";

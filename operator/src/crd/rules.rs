@@ -59,16 +59,6 @@ pub(super) const RULES: &[CelRule] = &[
         "self.spec.storage.size == oldSelf.spec.storage.size || quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(self.status) && has(self.status.storage) && has(self.status.storage.capacity) && quantity(self.spec.storage.size).compareTo(quantity(self.status.storage.capacity)) >= 0)",
         "volumes cannot shrink",
     ),
-    rule(
-        &[],
-        "self.spec.replicas == oldSelf.spec.replicas || !(self.spec.hibernate || oldSelf.spec.hibernate)",
-        "spec.replicas cannot be changed while the cluster is hibernating",
-    ),
-    rule(
-        &[],
-        "self.spec.replicas == oldSelf.spec.replicas || !has(self.status) || !has(self.status.operation) || !(self.status.operation.type in ['ScaleUp','ScaleDown']) || (self.status.operation.type == 'ScaleUp' ? self.spec.replicas >= self.status.operation.fromReplicas : self.spec.replicas <= self.status.operation.fromReplicas)",
-        "scaling is in progress; until it finishes, spec.replicas cannot be reversed past status.operation.fromReplicas",
-    ),
     // `bootstrap` can change until a cluster is recorded, so that volumes can still be adopted.
     // A pending restore can be corrected. Later, `restore` only prepares the manifest for the next
     // disaster, so a change that looks like a request to restore this cluster is rejected.

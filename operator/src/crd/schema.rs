@@ -6,8 +6,6 @@
 //!
 //! Must not know: files, which the caller writes.
 
-use k8s_openapi::api::core::v1::ResourceRequirements;
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::CustomResourceExt;
 use serde_json::{Map, Value, json};
 
@@ -41,20 +39,6 @@ const EMBEDDED: [&str; 15] = [
     "nodeSelector",
     "claims",
 ];
-
-/// Returns the default requests and limits of the member's container.
-pub(super) fn default_resources() -> ResourceRequirements {
-    let quantities = |pairs: &[(&str, &str)]| {
-        let quantity =
-            |(name, size): &(&str, &str)| ((*name).to_owned(), Quantity((*size).to_owned()));
-        Some(pairs.iter().map(quantity).collect())
-    };
-    ResourceRequirements {
-        requests: quantities(&[("cpu", "100m"), ("memory", "256Mi")]),
-        limits: quantities(&[("memory", "1Gi")]),
-        claims: None,
-    }
-}
 
 /// The CustomResourceDefinition of `KvCluster`, as JSON.
 pub fn crd() -> Result<Value, serde_json::Error> {

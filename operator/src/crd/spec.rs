@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{
     Container, EnvVar, PodSecurityContext, ResourceRequirements, SecurityContext,
 };
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -22,7 +23,6 @@ use serde::{Deserialize, Serialize};
 use super::access::{ClientSecretSpec, ConsoleMode, NetworkPolicySpec, ServiceSpec, TlsSpec};
 use super::auth::AuthSpec;
 use super::backup::{BackupSpec, RestoreSpec};
-use super::schema;
 use super::status::KvClusterStatus;
 use super::switch::SwitchSpec;
 use super::workload::{
@@ -114,10 +114,10 @@ pub struct KvClusterSpec {
     /// Volumes of the members.
     #[serde(default)]
     pub storage: StorageSpec,
-    /// Compute resources of each member. Default: requests of 100m CPU and 256Mi memory, a limit of
-    /// 1Gi memory.
-    #[serde(default = "schema::default_resources")]
-    pub resources: ResourceRequirements,
+    /// Compute resources of each member. If the whole field is omitted, a member requests 100m CPU
+    /// and 256Mi memory, and has a limit of 1Gi memory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resources: Option<ResourceRequirements>,
     /// Scheduling of the members' pods.
     #[serde(default)]
     pub scheduling: SchedulingSpec,
@@ -223,11 +223,11 @@ pub struct KvClusterSpec {
     /// when its object is deleted.
     #[serde(default)]
     pub paused: bool,
-    /// Stop all members and keep their volumes. `replicas` cannot be changed in that state.
+    /// Stop all members and keep their volumes. A change of `replicas` waits until they run.
     #[serde(default)]
     pub hibernate: bool,
-    /// DNS domain of the Kubernetes cluster, as in `cluster.local`. Immutable. Default: none;
-    /// members find each other by names that end in `.svc`.
+    /// DNS domain of the Kubernetes cluster, as in `cluster.local`. Immutable. Default: the domain
+    /// of the operator when the cluster was created. Without one, addresses end in `.svc`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub cluster_domain: Option<String>,
@@ -244,6 +244,26 @@ fn default_replicas() -> i32 {
 /// The version this operator is released with.
 fn default_version() -> String {
     env!("CARGO_PKG_VERSION").to_owned()
+}
+
+impl KvClusterSpec {
+    /// Returns the requests and limits of the member's container. The API server must not store
+    /// their default, because it would then be merged with the resources of a later manifest.
+    pub fn resources(&self) -> ResourceRequirements {
+        let quantities = |pairs: &[(&str, &str)]| {
+            let quantity =
+                |(name, size): &(&str, &str)| ((*name).to_owned(), Quantity((*size).to_owned()));
+            Some(pairs.iter().map(quantity).collect())
+        };
+
+        self.resources
+            .clone()
+            .unwrap_or_else(|| ResourceRequirements {
+                requests: quantities(&[("cpu", "100m"), ("memory", "256Mi")]),
+                limits: quantities(&[("memory", "1Gi")]),
+                claims: None,
+            })
+    }
 }
 
 fn default_grace() -> i64 {

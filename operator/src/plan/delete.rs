@@ -3,11 +3,14 @@
 //! Deletion contacts no member and needs no quorum (H27). It affects only volumes annotated with
 //! this object's UID, because a later object with the same name is a different owner (H32). With
 //! `--cascade=orphan`, only the KvCluster is deleted.
+//!
+//! Most clusters have no finalizer, and leave their deletion to the garbage collector.
 
 use super::{Decision, Facts, Note, Reason, Step, Verdict, note};
 use crate::crd::ANNOTATION_REPLACE_CLUSTER;
 use crate::desired::VolumePolicy;
 use crate::observed::{LifeState, Seen};
+use crate::record::OperationKind;
 
 /// The most keyspaces that a condition names.
 const KEYSPACES_SHOWN: usize = 10;
@@ -22,10 +25,38 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     }
 }
 
+/// Keeps the finalizer only while a deletion would have work to do. It makes the deletion depend on
+/// the operator, which the deletion of their common namespace stops first.
+pub(super) fn finalizer(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
+    let Some(has_it) = facts.observed.object.finalizer else {
+        return Decision::Pass;
+    };
+
+    let desired = facts.desired;
+    let is_needed = desired.when_deleted == VolumePolicy::Delete
+        || desired.is_in_pool
+        || may_orphan_pods(facts).unwrap_or(has_it);
+
+    match is_needed == has_it {
+        true => Decision::Pass,
+        false => Decision::Act(Step::SetFinalizer { is_needed }),
+    }
+}
+
+/// Returns whether the garbage collector could miss the pods, because their StatefulSet is being
+/// recreated. Returns `None` if the pods could not be read.
+fn may_orphan_pods(facts: &Facts) -> Option<bool> {
+    let slots = facts.observed.slots.known()?;
+    let operation = facts.operation().map(|operation| &operation.kind);
+    let is_expanding = matches!(operation, Some(OperationKind::ExpandVolumes(_)));
+
+    Some(is_expanding || slots.other_class || slots.lives.values().any(|life| life.orphan))
+}
+
 fn next(facts: &Facts) -> Result<Step, Note> {
     let waiting = |message: String| note(Reason::Deleting, message);
     let object = &facts.observed.object;
-    if object.orphans && object.finalizer {
+    if object.orphans && object.finalizer == Some(true) {
         return Ok(Step::DropFinalizer);
     }
     if object.orphans {
@@ -102,7 +133,7 @@ fn release_volumes(facts: &Facts, when_deleted: VolumePolicy) -> Result<Step, No
             VolumePolicy::Retain => {}
         }
     }
-    if facts.observed.object.finalizer {
+    if facts.observed.object.finalizer == Some(true) {
         return Ok(Step::DropFinalizer);
     }
     Err(waiting(

@@ -9,12 +9,15 @@ use std::collections::BTreeSet;
 
 use super::step::{Failed, Step};
 use crate::desired::{Bootstrap, Desired};
-use crate::ids::{ClusterUuid, MemberId, Slot};
+use crate::ids::{ClusterUuid, MemberId, Slot, UnixMs};
 use crate::observed::{
-    InstanceView, LifeState, MemberView, MembershipView, NodeState, Observed, Origin, Role, Seen,
-    Stamp, VolumeView,
+    InstanceView, LifeState, MemberView, MembershipView, NodeState, Observed, Origin, Pending,
+    Role, Seen, Stamp, VolumeView,
 };
 use crate::record::Operation;
+
+/// How long a new pod may be unschedulable before other changes stop waiting for it.
+const SCHEDULING_MS: i64 = 30_000;
 
 pub fn quorum(voters: usize) -> usize {
     voters / 2 + 1
@@ -210,6 +213,26 @@ impl<'a> Facts<'a> {
     pub fn is_occupied(&self, slot: Slot) -> bool {
         self.life(slot)
             .is_some_and(|life| !matches!(life.state, LifeState::Dead(_)))
+    }
+
+    /// Returns whether the pod with this ordinal is worth waiting for before its volume is deleted.
+    pub fn is_awaited(&self, slot: Slot) -> bool {
+        self.is_occupied(slot) && self.life(slot).is_some_and(|life| !life.is_overdue)
+    }
+
+    /// Returns whether the pod with this ordinal does not fit on any node, or into a quota.
+    pub fn has_no_place(&self, slot: Slot) -> bool {
+        let Some(life) = self.life(slot) else {
+            let slots = self.observed.slots.known();
+            return slots.is_some_and(|slots| slots.refused.is_some());
+        };
+
+        let is_late = |began: UnixMs| self.observed.now >= began.plus(SCHEDULING_MS);
+        let is_unscheduled = matches!(
+            life.state,
+            LifeState::Pending(Pending::Unschedulable | Pending::VolumeUnbound)
+        );
+        is_unscheduled && life.began.is_some_and(is_late)
     }
 
     /// Returns the highest pod ordinal of any member plus one, or `None` without a membership.

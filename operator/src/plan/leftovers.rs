@@ -34,10 +34,28 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
             };
         }
     }
+    if let Some(step) = overdue_pod(facts) {
+        return Decision::Act(step);
+    }
     if facts.operation().is_some() {
         return Decision::Pass;
     }
     above_bound(facts).map_or(Decision::Pass, Decision::Act)
+}
+
+/// Gives up a pod that does not stop, once its member is removed and its volume is being deleted.
+/// Even if its process still runs, it cannot vote, and no other pod will use that volume.
+fn overdue_pod(facts: &Facts) -> Option<Step> {
+    let is_discarded = |slot: Slot| matches!(facts.volume(slot), Ok(Some(it)) if it.deleting);
+
+    let mut lives = facts.observed.slots.known()?.lives.iter();
+    let (slot, life) = lives.find(|(slot, life)| {
+        life.is_overdue && facts.member_in(**slot).is_none() && is_discarded(**slot)
+    })?;
+    Some(Step::AbandonSlot {
+        slot: *slot,
+        uid: life.uid.clone(),
+    })
 }
 
 /// Returns whether no operation is adding this learner and it cannot be promoted. A learner whose
@@ -78,7 +96,7 @@ fn above_bound(facts: &Facts) -> Option<Step> {
     volumes.range(Slot(count)..).find_map(|(slot, volume)| {
         let stamp = volume.stamp.as_ref()?;
         let ours = Some(stamp.cluster_uuid) == facts.cluster();
-        let free = facts.member(stamp.member).is_none() && !facts.is_occupied(*slot);
+        let free = facts.member(stamp.member).is_none() && !facts.is_awaited(*slot);
         let slot = *slot;
         let uid = volume.uid.clone();
         (ours && free && !volume.deleting).then_some(Step::DeleteVolume { slot, uid })

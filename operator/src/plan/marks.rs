@@ -1,4 +1,4 @@
-//! Restores the finalizer, pod and PVC labels, and PVC ownership annotations if they are removed.
+//! Restores pod and PVC labels, and PVC ownership annotations if they are removed.
 //! Clears stale role labels.
 //!
 //! If a member responds from its volume, the annotations are set from the member's report, and
@@ -11,9 +11,6 @@ use crate::ids::{ClusterUuid, MemberId, Slot};
 use crate::observed::{Origin, Role, Stamp, VolumeView};
 
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
-    if !facts.observed.object.finalizer {
-        return Decision::Act(Step::AddFinalizer);
-    }
     let due = of_volumes(facts).next().or_else(|| of_lives(facts));
     let due = due.or_else(|| label_of_nobody(facts));
     due.map_or(Decision::Pass, Decision::Act)

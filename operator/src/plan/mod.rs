@@ -136,6 +136,7 @@ const fn rule(
 /// waiting for a dead voter.
 const RULES: &[Rule] = &[
     rule("deletion", RunWhen::Idle, delete::decide),
+    rule("finalizer", RunWhen::Waiting, delete::finalizer),
     rule("copies", RunWhen::Idle, copies::decide),
     rule("identity", RunWhen::Idle, identity::decide),
     rule("paused", RunWhen::Idle, paused),

@@ -6,7 +6,8 @@
 
 use super::guard::{ADD_LEARNER, PROMOTE, REMOVE_LEARNER, pass};
 use super::objects::raise_to;
-use super::{Decision, Facts, Note, Outcome, Reason, Step, Verdict, end, note, unread, volumes};
+use super::{Decision, Facts, Note, Outcome, Reason, Step, Verdict, end, note, unread};
+use super::{scale_down, update, volumes};
 use crate::ids::{DirectoryId, MemberId, Slot, VolumeUid};
 use crate::observed::{LifeState, NodeState, NodeView, Refusing, Role, Seen};
 use crate::record::{Abort, Backoff, Newcomer, Operation, OperationKind};
@@ -154,6 +155,10 @@ fn reason_to_abort(facts: &Facts, arrival: &Arrival) -> Option<Abort> {
     } else if node.is_some_and(|node| has_been(&node.state, newcomer.member)) {
         // The node has joined but is not in the linearizable membership, so it was removed.
         return Some(Abort::Removed);
+    } else if facts.has_no_place(slot) && (scale_down::is_due(facts) || update::may_go_first(facts))
+    {
+        // Either change may free the resources that the pod needs.
+        return Some(Abort::MadeWay);
     }
     let late = facts.observed.now >= newcomer.deadline;
     late.then_some(Abort::LearnerStuck)
@@ -309,7 +314,7 @@ pub(super) fn vacate(facts: &Facts, slot: Slot, member: MemberId, reason: Reason
             was: slots.count,
         });
     }
-    if facts.is_occupied(slot) {
+    if facts.is_awaited(slot) {
         return wait(format!("{} is stopping.", facts.pod(slot)));
     }
     let volume = match facts.volume(slot) {
@@ -336,8 +341,16 @@ pub(super) fn vacate(facts: &Facts, slot: Slot, member: MemberId, reason: Reason
     })
 }
 
-/// Returns the backoff after an abort. Only a stuck learner causes one, because that may recur.
+/// Returns the backoff after an abort. Any backoff lets a rolling update go first. Only a stuck
+/// learner also causes a delay, because that may recur.
 fn backoff(facts: &Facts, newcomer: &Newcomer, abort: Abort) -> Option<Backoff> {
+    if abort == Abort::MadeWay && update::may_go_first(facts) {
+        return Some(Backoff {
+            attempts: 1,
+            until: facts.observed.now,
+            message: format!("{} could not be scheduled.", facts.pod(newcomer.slot)),
+        });
+    }
     if abort != Abort::LearnerStuck {
         return None;
     }

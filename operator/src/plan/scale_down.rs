@@ -51,6 +51,11 @@ fn begin(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     }))
 }
 
+/// Returns whether the spec no longer includes the pod ordinal of some voter.
+pub(super) fn is_due(facts: &Facts) -> bool {
+    surplus(facts).next().is_some()
+}
+
 /// Returns the voters whose pod ordinals the spec no longer includes.
 fn surplus<'a>(facts: &'a Facts) -> impl Iterator<Item = (Slot, MemberId)> + 'a {
     let members = facts

@@ -2,7 +2,7 @@
 
 use super::guard::{ADD_LEARNER, pass};
 use super::newcomer::{self, Arrival};
-use super::{Decision, Facts, Reason, Step, Verdict, note, replace, unread};
+use super::{Decision, Facts, Reason, Step, Verdict, note, replace, scale_down, unread, update};
 use crate::ids::Slot;
 use crate::record::{Abort, Operation, OperationKind, ScaleUp};
 
@@ -21,6 +21,9 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     let Some(slot) = slots.find(|slot| facts.member_in(*slot).is_none()) else {
         return Decision::Pass;
     };
+    if yields(facts, slot) {
+        return Decision::Pass;
+    }
     if let Some(backoff) = &facts.observed.record.backoff
         && facts.observed.now < backoff.until
     {
@@ -40,6 +43,14 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
             abort: None,
         }),
     }))
+}
+
+/// Returns whether a later rule goes first, although a member is normally added before any other
+/// is stopped.
+fn yields(facts: &Facts, slot: Slot) -> bool {
+    let has_failed = facts.observed.record.backoff.is_some();
+    let needs_room = facts.has_no_place(slot) && scale_down::is_due(facts);
+    needs_room || (has_failed && update::may_go_first(facts))
 }
 
 pub(super) fn resume(

@@ -19,9 +19,11 @@ use crate::record::{Backoff, BootstrapRecord, Copies, Operation, Record, Recover
 /// operator may crash after an effect and before it learns the result.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// Add the operator's finalizer, with the object's UID as a precondition.
-    AddFinalizer,
-    /// Remove the operator's finalizer. Afterward, the operator no longer manages the cluster.
+    /// Add or remove the operator's finalizer, unless the object has changed.
+    SetFinalizer {
+        is_needed: bool,
+    },
+    /// Remove the finalizer of a deleted object. The operator then no longer manages the cluster.
     DropFinalizer,
     /// Record a write-once fact in the status, compare-and-set. See [`Step::recorded`].
     Latch(Latch),
@@ -113,6 +115,11 @@ pub enum Step {
         /// stopping the pod, and does nothing if that call or the disruption budget denies the
         /// stop.
         asking: Option<MemberId>,
+    },
+    /// Delete the pod with this UID without waiting for its node to confirm that it has stopped.
+    AbandonSlot {
+        slot: Slot,
+        uid: SlotUid,
     },
     /// Restart the exited process that has this UID.
     RestartSlot {
@@ -332,7 +339,8 @@ impl Step {
     /// Returns the step's name for metrics and events. The set of names is fixed.
     pub fn name(&self) -> &'static str {
         match self {
-            Step::AddFinalizer => "add-finalizer",
+            Step::SetFinalizer { is_needed: true } => "add-finalizer",
+            Step::SetFinalizer { is_needed: false } => "remove-finalizer",
             Step::DropFinalizer => "drop-finalizer",
             Step::Latch(_) => "latch",
             Step::WriteIntent(_) => "write-intent",
@@ -359,6 +367,7 @@ impl Step {
             Step::OrphanSlots => "orphan-slots",
             Step::RollBack => "roll-back",
             Step::StopSlot { .. } => "stop-slot",
+            Step::AbandonSlot { .. } => "abandon-slot",
             Step::RestartSlot { .. } => "restart-slot",
             Step::LabelSlot { .. } => "label-slot",
             Step::SelectSlot { .. } => "select-slot",

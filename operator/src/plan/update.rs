@@ -8,7 +8,7 @@
 use super::guard::{STOP, pass};
 use super::newcomer::label;
 use super::{Decision, Facts, Outcome, Reason, Step, Verdict, end, note, unread};
-use super::{certificates, limits, objects, replace};
+use super::{certificates, limits, objects, replace, scale_down};
 use crate::ids::{MemberId, Slot};
 use crate::observed::{InstanceView, LifeState, Role};
 use crate::record::{Operation, OperationKind, Restart, TransferAttempt, Update};
@@ -130,16 +130,24 @@ fn revision<'a>(facts: &Facts<'a>) -> Option<&'a String> {
     facts.observed.slots.known()?.revision.as_ref()
 }
 
+/// Returns whether the operator must restart a voter with the latest template.
+fn is_due(facts: &Facts) -> bool {
+    let is_outdated = |life: Option<&InstanceView>| life.is_some_and(|life| life.outdated);
+    let is_allowed = !facts.desired.manual_update && !limits::holds_update(facts);
+    is_allowed && voters(facts).iter().any(|(_, _, life)| is_outdated(*life))
+}
+
+/// Returns whether an update is due, and keeps the quorum without the members that are yet to be
+/// added. With fewer voters, a template that does not fit would end the quorum for good.
+pub(super) fn may_go_first(facts: &Facts) -> bool {
+    facts.voters.len() > 2 && facts.healthy == facts.voters && is_due(facts)
+}
+
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let free = facts.observed.record.is_bootstrapped() && facts.operation().is_none();
-    let free = free && !limits::holds_update(facts);
-    let (true, Some(revision)) = (free && !facts.desired.manual_update, revision(facts)) else {
+    let (true, Some(revision)) = (free && is_due(facts), revision(facts)) else {
         return Decision::Pass;
     };
-    let due = |life: Option<&InstanceView>| life.is_some_and(|life| life.outdated);
-    if !voters(facts).iter().any(|(_, _, life)| due(*life)) {
-        return Decision::Pass;
-    }
     Decision::Act(Step::WriteIntent(Operation {
         id: facts.fresh_operation_id(),
         started_at: facts.observed.now,
@@ -224,15 +232,18 @@ pub(super) fn resume(
     stop(facts, operation, update, *slot, *id, life, verdicts)
 }
 
-/// Returns whether a rolling update skips this voter because it is beyond `spec.replicas` and lost
-/// or overdue. Waiting for it would deadlock, as the scale-down waits for the update.
+/// Returns whether a rolling update stops waiting for this voter, so that the cluster can be scaled.
+/// Either its pod does not fit, or it is beyond `spec.replicas` and lost or overdue.
 fn is_given_up(facts: &Facts, update: &Update, slot: Slot) -> bool {
     let is_lost = || {
         replace::evidence(facts)
             .iter()
             .any(|evidence| evidence.slot == slot)
     };
-    slot.0 >= facts.desired.replicas && (is_late(facts, update) || is_lost())
+    let is_surplus = slot.0 >= facts.desired.replicas;
+
+    (facts.has_no_place(slot) && scale_down::is_due(facts))
+        || (is_surplus && (is_late(facts, update) || is_lost()))
 }
 
 fn is_late(facts: &Facts, update: &Update) -> bool {

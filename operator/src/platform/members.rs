@@ -256,6 +256,34 @@ impl<A: Addresses> Members<A> {
         Seen::Unknown(silence)
     }
 
+    /// Returns the peer URLs that the members have stored, without contacting a quorum. A ready
+    /// member is up to date, so the others are only asked if there is none.
+    pub async fn stored_peer_urls(
+        &mut self,
+        nodes: &BTreeMap<Slot, Seen<NodeView>>,
+    ) -> Vec<String> {
+        let known = nodes
+            .iter()
+            .filter_map(|(slot, it)| Some((*slot, it.known()?)));
+        let mut joined = Vec::from_iter(known.filter(|(_, node)| node.state.is_joined()));
+        joined.sort_by_key(|(_, node)| !node.ready);
+
+        let mut urls = Vec::new();
+        for (slot, node) in joined {
+            let request = pb::MembershipRequest { local: true };
+            let call = async |mut client: Client| client.membership(request).await;
+            let Ok(answer) = self.ask(slot, IDENTITY_TIMEOUT, call).await else {
+                continue;
+            };
+
+            urls.extend(answer.members.into_iter().flat_map(|it| it.peer_urls));
+            if node.ready {
+                break;
+            }
+        }
+        urls
+    }
+
     async fn membership_of(&mut self, slot: Slot) -> Result<MembershipView, String> {
         let request = pb::MembershipRequest { local: false };
         let call = async |mut client: Client| client.membership(request).await;

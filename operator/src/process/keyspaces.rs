@@ -86,7 +86,6 @@ async fn pass(key: &Key, tools: &Tools, turns: &Turns) -> Ended {
     let keyspaces = Keyspaces {
         client: tools.client.clone(),
         namespace: key.namespace.clone(),
-        domain: tools.domain.clone(),
         settings: tools.settings,
         clock: tools.clock.clone(),
         turns: turns.clone(),

@@ -1,8 +1,8 @@
 //! Leader election among operator instances, with a Lease that is renewed by compare-and-set.
 //!
 //! The Lease only prevents duplicate work. Safety does not depend on it (H51), because every step
-//! is safe with two active operators. A candidate trusts only its own clock: it waits until it has
-//! seen no renewal for the full lease duration.
+//! is safe with two active operators. A candidate waits until it has seen no renewal for the full
+//! lease duration, unless the API server's clock shows that the Lease was abandoned long ago.
 
 use std::time::Duration;
 
@@ -12,10 +12,15 @@ use kube::api::PostParams;
 use kube::{Api, Client};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::platform::io::now;
+use super::LeaseName;
+use crate::ids::UnixMs;
+use crate::platform::kubernetes::Clock;
 
 /// A holder that has not renewed for this long has lost the lease.
 const DURATION: Duration = Duration::from_secs(15);
+/// A Lease of this age is taken at once. That leaves room for API servers with different clocks,
+/// and is less than Kubernetes needs to replace the pod of a dead node.
+const ABANDONED_MS: i64 = 30_000;
 const RENEW: Duration = Duration::from_secs(4);
 /// A holder that cannot renew for this long stops, well before another can acquire the Lease.
 const GIVE_UP: Duration = Duration::from_secs(10);
@@ -28,18 +33,20 @@ pub struct Elector {
     namespace: String,
     name: String,
     identity: String,
+    clock: Clock,
     /// The Lease spec that another holder last wrote, and when this process first saw it.
     seen: Option<(LeaseSpec, Instant)>,
 }
 
 impl Elector {
     /// Creates an elector for the named Lease. `identity` must be unique to this process.
-    pub fn new(client: Client, namespace: &str, name: &str, identity: String) -> Elector {
+    pub fn new(client: Client, lease: &LeaseName, identity: String, clock: Clock) -> Elector {
         Elector {
-            leases: Api::namespaced(client, namespace),
-            namespace: namespace.to_owned(),
-            name: name.to_owned(),
+            leases: Api::namespaced(client, &lease.namespace),
+            namespace: lease.namespace.clone(),
+            name: lease.name.clone(),
             identity,
+            clock,
             seen: None,
         }
     }
@@ -112,7 +119,8 @@ impl Elector {
             let spec = self.claimed(&spec, transitions);
             return self.replace(lease, spec).await;
         }
-        if !holder.is_empty() && !self.has_expired(&spec) {
+        let is_free = holder.is_empty() || is_abandoned(&spec, self.clock.now());
+        if !is_free && !self.has_expired(&spec) {
             return Ok(None);
         }
         let spec = self.claimed(&LeaseSpec::default(), transitions.saturating_add(1));
@@ -131,7 +139,7 @@ impl Elector {
     }
 
     fn claimed(&self, before: &LeaseSpec, transitions: i32) -> LeaseSpec {
-        let now = MicroTime(Time::from(now()).0);
+        let now = MicroTime(Time::from(self.clock.now()).0);
         LeaseSpec {
             holder_identity: Some(self.identity.clone()),
             lease_duration_seconds: i32::try_from(DURATION.as_secs()).ok(),
@@ -164,6 +172,11 @@ impl Elector {
     }
 }
 
+fn is_abandoned(spec: &LeaseSpec, now: UnixMs) -> bool {
+    let renewed = spec.renew_time.as_ref().map(|at| UnixMs::from(Time(at.0)));
+    renewed.is_some_and(|at| now >= at.plus(ABANDONED_MS))
+}
+
 /// Interprets a Lease write. A conflict is not an error: it means that another operator won.
 fn settled(written: Result<Lease, kube::Error>) -> Result<Option<i32>, kube::Error> {
     match written {
@@ -175,5 +188,35 @@ fn settled(written: Result<Lease, kube::Error>) -> Result<Option<i32>, kube::Err
             Ok(None)
         }
         Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::sim::api;
+
+    #[tokio::test]
+    async fn only_a_lease_that_was_abandoned_long_ago_is_taken_at_once() {
+        for (age_ms, expected) in [(0, None), (40_000, Some(1))] {
+            let server = api::Api::default();
+            let clock = Clock::default();
+            let renewed = MicroTime(Time::from(clock.now().plus(-age_ms)).0);
+            let path = "/apis/coordination.k8s.io/v1/namespaces/data/leases/operator";
+            let lease = json!({
+                "metadata": {"name": "operator"},
+                "spec": {"holderIdentity": "old", "renewTime": renewed},
+            });
+            server.store().put(path, lease);
+
+            let name = LeaseName {
+                namespace: "data".to_owned(),
+                name: "operator".to_owned(),
+            };
+            let mut elector = Elector::new(server.client(), &name, "new".to_owned(), clock);
+            assert_eq!(elector.attempt().await, Ok(expected));
+        }
     }
 }

@@ -63,7 +63,7 @@ pub struct Settings {
     pub identity: String,
     /// The maximum number of concurrent passes.
     pub concurrency: usize,
-    /// The DNS domain for clusters that name none.
+    /// The DNS domain of new clusters that name none. It is also added to all certificates.
     pub cluster_domain: Option<String>,
     /// The function that validates a member's settings in the same way as `quorate node`.
     pub check: SettingsCheck,
@@ -125,7 +125,7 @@ async fn lead(
     let mut stop = pin!(stop);
     let elector = settings.lease.as_ref().map(|lease| {
         let identity = settings.identity.clone();
-        Elector::new(client.clone(), &lease.namespace, &lease.name, identity)
+        Elector::new(client.clone(), lease, identity, clock.clone())
     });
     let Some(mut elector) = elector else {
         let never = std::future::pending::<String>();

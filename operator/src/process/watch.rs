@@ -53,6 +53,8 @@ pub fn triggers(client: &Client, namespaces: &[String], selector: Option<&str>) 
         triggers.push(parts(pods, LABEL_CLUSTER, Trigger::Part));
         let claims = scoped::<PersistentVolumeClaim>(client, scope);
         triggers.push(parts(claims, LABEL_CLUSTER, Trigger::Part));
+        let services = scoped::<Service>(client, scope);
+        triggers.push(parts(services, LABEL_CLUSTER, Trigger::Part));
     }
     triggers
 }
@@ -225,7 +227,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns a client of a mock API server with two clusters, one of which cannot be decoded.
+    /// Returns a client of a mock API server with a Service and two clusters, one of which cannot be
+    /// decoded.
     fn client() -> Client {
         let service = tower::service_fn(|request: http::Request<kube::client::Body>| async move {
             let cluster = |name: &str, replicas| {
@@ -233,12 +236,14 @@ mod tests {
                     "metadata": {"name": name, "namespace": "data", "uid": name},
                     "spec": {"replicas": replicas}})
             };
-            let items = match request.uri().path().ends_with("/kvclusters") {
-                true => vec![
+            let items = match request.uri().path().rsplit('/').next() {
+                Some("services") => vec![json!({"metadata": {"name": "orders-client",
+                    "namespace": "data", "labels": {LABEL_CLUSTER: "orders"}}})],
+                Some("kvclusters") => vec![
                     cluster("broken", json!("many")),
                     cluster("orders", json!(3)),
                 ],
-                false => Vec::new(),
+                _ => Vec::new(),
             };
             let list = json!({"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1",
                 "metadata": {"resourceVersion": "1"}, "items": items});
@@ -265,6 +270,17 @@ mod tests {
         assert!(list(&["a", "b"]).is_empty());
         assert_eq!(list(&["b"]), ["a"]);
         assert!(list(&["b"]).is_empty());
+    }
+
+    #[tokio::test]
+    async fn service_of_a_cluster_triggers_its_pass() {
+        let mut triggers = triggers(&client(), &["data".to_owned()], None).take(100);
+        while let Some(trigger) = triggers.next().await {
+            if let Trigger::Part(key) = trigger {
+                return assert_eq!(key.name, "orders");
+            }
+        }
+        panic!("no watch has reported the Service");
     }
 
     #[tokio::test]

@@ -456,6 +456,9 @@ impl Store {
             live["metadata"]["finalizers"] = json!(["orphan"]);
         }
         self.mark_deleted(&path(to), &live);
+        if body["gracePeriodSeconds"] == 0 {
+            self.objects.remove(&path(to));
+        }
         Ok(live)
     }
 

@@ -10,7 +10,7 @@ use crate::plan::{Facts, Latch, Step};
 pub(super) fn words(facts: &Facts, step: &Step) -> String {
     let pod = |slot| facts.pod(slot);
     match step {
-        Step::AddFinalizer | Step::DropFinalizer => "Writing the finalizer".to_owned(),
+        Step::SetFinalizer { .. } | Step::DropFinalizer => "Writing the finalizer".to_owned(),
         Step::Latch(Latch::Adopting { .. }) => "Adopting the cluster from its volumes".to_owned(),
         Step::Latch(_)
         | Step::WriteIntent(_)
@@ -43,6 +43,7 @@ pub(super) fn words(facts: &Facts, step: &Step) -> String {
         Step::OrphanSlots => "Recreating the StatefulSet without restarting its pods".to_owned(),
         Step::RollBack => "Returning to the previous template".to_owned(),
         Step::StopSlot { slot, .. } => format!("Stopping {}", pod(*slot)),
+        Step::AbandonSlot { slot, .. } => format!("Deleting {} by force", pod(*slot)),
         Step::RestartSlot { slot, .. } => format!("Restarting {}", pod(*slot)),
         Step::LabelSlot { slot, role, .. } => match role {
             Some(Role::Voter) => format!("Labeling {} as a voter", pod(*slot)),

@@ -336,13 +336,13 @@ fn outcome(spec: &Value) -> Result<Outcome, Invalid> {
         cluster: "orders".to_owned(),
         uid: ObjectUid::from("uid"),
         domain: None,
+        certified_domains: [].into(),
     };
     let inputs = Inputs {
         names: &names,
         spec: &cluster.spec,
         epoch: 1,
         voters: 3,
-        grows: false,
         quota_bytes: Sizes::of(&cluster.spec).wanted_quota([]),
         account: None,
         restarted_at: None,

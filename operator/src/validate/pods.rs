@@ -88,8 +88,9 @@ pub(super) fn check_labels(spec: &KvClusterSpec, found: &mut Findings) {
 
 /// Rejects a request above its limit, and a memory limit in millibytes.
 pub(super) fn check_resources(spec: &KvClusterSpec, found: &mut Findings) {
-    let requests = &spec.resources.requests;
-    let limits = &spec.resources.limits;
+    let resources = spec.resources();
+    let requests = &resources.requests;
+    let limits = &resources.limits;
     let is_tiny =
         |text: &str| amount(text).is_some_and(|bytes| bytes > 0 && Some(bytes) < amount("1Mi"));
     for (field, map) in [("limits", limits), ("requests", requests)] {

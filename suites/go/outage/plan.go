@@ -15,7 +15,6 @@ import (
 
 const (
 	steadyTimeoutMs = 5000
-	steadyLeaseTTL  = 10
 	// streamsMin is the steady load's smallest number of watch streams, and of keep-alive streams.
 	streamsMin = 3
 )
@@ -28,6 +27,8 @@ var (
 	pings         = flag.Duration("pings", 0, "the interval of keepalive pings, which are off by default")
 	clientCount   = flag.Int("clients", 1, "the number of clients, each with its own connections")
 	rate          = flag.Int("rate", 400, "the requests per second of all clients")
+	leaseTTL      = flag.Int64("lease-ttl", 10, "the TTL of the steady load's leases, in seconds")
+	grace         = flag.Duration("grace", 3*time.Second, "a request is late if it starts this long after the last fault")
 	leaderWatches = flag.Bool("leader-watches", false, "add a client whose watches require a leader")
 )
 
@@ -108,7 +109,7 @@ func steadyPlan() plan {
 	streams := (streamsMin + *clientCount - 1) / *clientCount
 	load := slices.Concat(
 		repeat(activityPlan{Kind: "watch", IsBusy: true, GivesUp: true}, streams),
-		repeat(activityPlan{Kind: "lease", TTL: steadyLeaseTTL}, streams),
+		repeat(activityPlan{Kind: "lease", TTL: *leaseTTL}, streams),
 		repeat(activityPlan{Kind: "requests", IsBusy: true, TimeoutMs: steadyTimeoutMs, IntervalUs: 1e6 * *clientCount / *rate}, 1))
 	clients := []clientPlan{{"steady", "go", members, *clientCount, load}}
 

@@ -10,8 +10,6 @@ import (
 )
 
 const (
-	// A request is late if it starts this long after the last fault.
-	grace = 3 * time.Second
 	// retryPause is how long a program waits before it repeats a call that has failed.
 	retryPause = 250 * time.Millisecond
 	busyKeys   = 1000
@@ -58,7 +56,7 @@ func (s *sender) count(counted *figures) {
 	locked(func() {
 		for _, started := range s.failures {
 			counted.FailedRequests++
-			if started.Sub(s.lastFault) > grace {
+			if started.Sub(s.lastFault) > *grace {
 				counted.LateFailures++
 			}
 		}

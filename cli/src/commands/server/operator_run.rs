@@ -54,7 +54,7 @@ pub struct RunArgs {
     /// The address that serves /healthz, /readyz and /metrics.
     #[arg(long, value_name = "HOST:PORT", default_value = "0.0.0.0:8080")]
     listen: SocketAddr,
-    /// The DNS domain of the Kubernetes cluster. Not needed if the DNS search path includes it.
+    /// The DNS domain of the Kubernetes cluster, if it is not cluster.local. Clusters keep it.
     #[arg(long, value_name = "DOMAIN")]
     cluster_domain: Option<String>,
     /// Maximum number of KvClusters to reconcile concurrently.

@@ -97,7 +97,7 @@ impl Kubernetes {
         let cluster = &mut observation.cluster;
         let live = &observation.live;
         match step {
-            Step::AddFinalizer => self.finalize(cluster, true).await,
+            Step::SetFinalizer { is_needed } => self.finalize(cluster, *is_needed).await,
             Step::DropFinalizer => self.finalize(cluster, false).await,
             Step::Latch(_)
             | Step::WriteIntent(_)
@@ -136,6 +136,10 @@ impl Kubernetes {
             Step::OrphanSlots => self.delete_set(live, DeleteParams::orphan()).await,
             Step::StopSlot { slot, uid, asking } => {
                 self.stop_pod(observation, *slot, uid, *asking).await
+            }
+            Step::AbandonSlot { slot, uid } => {
+                let at_once = DeleteParams::default().grace_period(0);
+                delete(&self.pods(), &live.names.pod(*slot), &uid.0, at_once).await
             }
             // The StatefulSet recreates a deleted pod automatically.
             Step::RestartSlot { slot, uid } => self.delete_pod(live, *slot, uid).await,

@@ -193,6 +193,7 @@ mod tests {
             cluster: "orders".to_owned(),
             uid: ObjectUid::from("owner"),
             domain: None,
+            certified_domains: [].into(),
         };
         let claim = claim(&names, &StorageSpec::default(), &stamp);
         (stamp, claim)

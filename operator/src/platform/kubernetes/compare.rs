@@ -19,7 +19,9 @@ use crate::crd::{ANNOTATION_RESTARTED_AT, KvCluster, TlsMode, TlsSpec};
 use crate::desired::Sizes;
 use crate::fit;
 use crate::ids::Slot;
-use crate::observed::{MembershipView, NodeView, Quota, Role, Seen, SlotsView, VolumeView};
+use crate::observed::{
+    MemberView, MembershipView, NodeView, Quota, Role, Seen, SlotsView, VolumeView,
+};
 use crate::record::{Operation, Record, Usage};
 
 /// What the objects depend on, besides the spec.
@@ -27,7 +29,6 @@ pub(super) struct InForce<'a> {
     record: &'a Record,
     tls: &'a TlsSpec,
     voters: u32,
-    grows: bool,
     pub quota: Quota,
     /// If the pods or PVCs could not be read, the members keep their settings.
     is_quota_known: bool,
@@ -50,8 +51,7 @@ impl<'a> InForce<'a> {
         InForce {
             record,
             tls,
-            voters: voters(found.membership, cluster),
-            grows: grows(record, found.membership),
+            voters: voters(found.membership, cluster, record),
             quota: sizes.quota(usage, capacities(found.volumes, found.slots)),
             is_quota_known: found.slots.known().is_some(),
             held_memory_bytes: (sizes.memory_refusal(usage).and(usage))
@@ -216,7 +216,6 @@ fn render(
         spec: &cluster.spec,
         epoch: in_force.record.epoch_due(),
         voters: in_force.voters,
-        grows: in_force.grows,
         quota_bytes: in_force.quota.bytes,
         account,
         restarted_at: restarted_at.map(String::as_str),
@@ -288,24 +287,18 @@ fn capacities(volumes: &Seen<BTreeMap<Slot, VolumeView>>, slots: &Seen<SlotsView
     used.filter_map(|(_, it)| it.capacity_bytes).collect()
 }
 
-fn grows(record: &Record, membership: &Seen<MembershipView>) -> bool {
-    let newcomer = record.operation.as_ref().and_then(Operation::newcomer);
-    let mut members = membership.known().into_iter().flat_map(|it| &it.members);
-    let has_learner = members.any(|(_, member)| member.role == Role::Learner);
-    !record.is_bootstrapped() || newcomer.is_some() || has_learner
-}
+/// Returns the number of voters, including a learner that is about to be promoted. A pod that has
+/// not joined yet may never be scheduled, so counting it could block drains indefinitely.
+fn voters(membership: &Seen<MembershipView>, cluster: &KvCluster, record: &Record) -> u32 {
+    let Seen::Known(view) = membership else {
+        let published = cluster.status.as_ref().and_then(|status| status.replicas);
+        let newcomer = record.operation.as_ref().and_then(Operation::newcomer);
+        let may_be_promoted = newcomer.is_some_and(|it| it.directory.is_some());
+        return u32::try_from(published.unwrap_or(0)).unwrap_or(0) + u32::from(may_be_promoted);
+    };
 
-/// Returns the current number of voters, or the last published one if the membership is unknown.
-fn voters(membership: &Seen<MembershipView>, cluster: &KvCluster) -> u32 {
-    match membership {
-        Seen::Known(view) => {
-            let members = view.members.values();
-            let voters = members.filter(|member| member.role == Role::Voter).count();
-            u32::try_from(voters).unwrap_or(u32::MAX)
-        }
-        Seen::Unknown(_) => {
-            let published = cluster.status.as_ref().and_then(|status| status.replicas);
-            u32::try_from(published.unwrap_or(0)).unwrap_or(0)
-        }
-    }
+    let counts = |member: &&MemberView| {
+        member.role == Role::Voter || view.changing || (member.caught_up && member.in_contact)
+    };
+    u32::try_from(view.members.values().filter(counts).count()).unwrap_or(u32::MAX)
 }

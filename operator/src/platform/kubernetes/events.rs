@@ -109,7 +109,7 @@ pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Notice> {
             "The operator no longer manages the cluster.",
         ),
         // These steps emit no event, because another event or a condition already reports them.
-        Step::AddFinalizer
+        Step::SetFinalizer { .. }
         | Step::NoteRequest { .. }
         | Step::DropRequest { .. }
         | Step::Recover { .. }
@@ -126,6 +126,7 @@ pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Notice> {
         | Step::DeleteSlots
         | Step::OrphanSlots
         | Step::RollBack
+        | Step::AbandonSlot { .. }
         | Step::RestartSlot { .. }
         | Step::LabelSlot { .. }
         | Step::SelectSlot { .. }

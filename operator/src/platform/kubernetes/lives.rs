@@ -21,6 +21,9 @@ use crate::quantity;
 const REVISION: &str = "controller-revision-hash";
 /// A terminating pod is reported as stuck this many seconds after its grace period has ended.
 const STUCK_S: i64 = 30;
+/// A member has exited this many seconds after its pod was deleted. It takes at most 20 after the
+/// `preStop` hook.
+const EXITED_S: i64 = 30;
 
 /// Returns the planner's view of a pod. `claim` is the current PVC for its ordinal. `revision` is
 /// the StatefulSet's latest revision, if its controller has observed the latest spec.
@@ -61,6 +64,7 @@ pub(super) fn view(
         host: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
         zone: None,
         memory_limit_bytes: memory_limit_bytes(pod),
+        is_overdue: is_overdue(pod, now),
         orphan: !is_owned(pod),
         state,
     }
@@ -221,14 +225,21 @@ fn unbound(claim: &PersistentVolumeClaim, why: &str) -> String {
     )
 }
 
+fn is_overdue(pod: &Pod, now: UnixMs) -> bool {
+    let grace_s = pod.metadata.deletion_grace_period_seconds.unwrap_or(0);
+    let grace_end = pod.metadata.deletion_timestamp.as_ref().map(UnixMs::from);
+    grace_end
+        .is_some_and(|end| now >= end.plus(EXITED_S.saturating_sub(grace_s).saturating_mul(1_000)))
+}
+
 fn stuck(pod: &Pod, deleted: &Time, now: UnixMs) -> Option<String> {
     // `deletionTimestamp` is the end of the grace period, not the time of the request.
     let late = now >= UnixMs::from(deleted).plus(STUCK_S * 1_000);
     let host = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
     late.then(|| {
         format!(
-            "it is stuck terminating. If node {} is permanently down, delete its Node or taint \
-             it node.kubernetes.io/out-of-service.",
+            "it is stuck terminating. If node {} is permanently down, replace the member, \
+             delete the Node or taint it node.kubernetes.io/out-of-service.",
             host.unwrap_or_default()
         )
     })
@@ -296,6 +307,17 @@ mod tests {
         let outdated = view(&pod(&status), None, Some("r2"), NOW);
         assert!(outdated.outdated);
         assert!(!view(&pod(&status), None, None, NOW).outdated);
+    }
+
+    #[test]
+    fn pod_is_overdue_half_a_minute_after_its_deletion() {
+        let mut pod = pod(&json!({}));
+        assert!(!is_overdue(&pod, NOW));
+
+        pod.metadata.deletion_grace_period_seconds = Some(60);
+        pod.metadata.deletion_timestamp = Some(NOW.plus(60_000).into());
+        assert!(!is_overdue(&pod, NOW.plus(29_000)));
+        assert!(is_overdue(&pod, NOW.plus(30_000)));
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //! | volume | PVC `data-<name>-<slot>` with a stamp in its annotations, `claims.rs`, `volumes.rs` |
 //! | intent, latches, status | the status of the `KvCluster`, compare-and-set, `record.rs` |
 //! | supporting objects | `objects/`, one file per kind, compared by `drift.rs` |
-//! | certificates | Secrets, `tls/` |
+//! | certificates | Secrets, `tls/`, with the DNS domains of `domains.rs` |
 //! | backup verification | the CronJob `<name>-verify`, `verification.rs` |
 //! | keyspaces | `KvKeyspace` resources, which have passes of their own, `keyspace/` |
 //! | time | the API server's clock, `clock.rs` |
@@ -29,6 +29,7 @@ mod clock;
 mod compare;
 mod containers;
 mod crashes;
+mod domains;
 mod drift;
 pub mod events;
 pub mod keyspace;

@@ -2,7 +2,7 @@
 //!
 //! A selector is made of three labels that never change. Must not know: clients, specs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
@@ -32,9 +32,11 @@ pub struct Names {
     pub namespace: String,
     pub cluster: String,
     pub uid: ObjectUid,
-    /// The DNS domain of the Kubernetes cluster, if the spec names it. Without it names end in
-    /// `.svc`, which every pod's resolver completes.
+    /// The DNS domain in the addresses of new members. Without it they end in `.svc`, which every
+    /// pod's resolver completes.
     pub domain: Option<String>,
+    /// The DNS domains that the certificates cover. `domains.rs` chooses both fields.
+    pub certified_domains: BTreeSet<String>,
 }
 
 impl Names {
@@ -75,6 +77,17 @@ impl Names {
         match &self.domain {
             Some(domain) => format!("{peers}.{namespace}.svc.{domain}"),
             None => format!("{peers}.{namespace}.svc"),
+        }
+    }
+
+    /// Splits the DNS name of a member into the name of its pod and its domain, if it has one.
+    pub fn split_host<'a>(&self, host: &'a str) -> Option<(&'a str, Option<&'a str>)> {
+        let (pod, rest) = host.split_once('.')?;
+        let service = format!("{}.{}.svc", self.peers(), self.namespace);
+
+        match rest.strip_prefix(&service)? {
+            "" => Some((pod, None)),
+            suffix => Some((pod, Some(suffix.strip_prefix('.')?))),
         }
     }
 
@@ -180,7 +193,7 @@ pub(super) fn selector_text(labels: &BTreeMap<String, String>) -> String {
     pairs.join(",")
 }
 
-fn owned(labels: &[(&str, &str)]) -> BTreeMap<String, String> {
+pub(super) fn owned(labels: &[(&str, &str)]) -> BTreeMap<String, String> {
     let owned = labels
         .iter()
         .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
@@ -233,21 +246,16 @@ impl Addresses for PodAddresses {
 
     fn slot_of_peer_url(&self, url: &str) -> Option<Slot> {
         let url = quorate_api::client::Endpoint::parse(url).ok()?;
-        let (pod, rest) = url.host().split_once('.')?;
-        // Ignore the domain, because it may have been configured after the member was added.
-        let service = format!("{}.{}.svc", self.names.peers(), self.names.namespace);
-        let after = rest.strip_prefix(&service)?;
-        if !after.is_empty() && !after.starts_with('.') {
-            return None;
-        }
+        let (pod, _) = self.names.split_host(url.host())?;
         self.names.slot_of_pod(pod)
     }
 
     /// Returns the pod's DNS name. Pods are dialed by IP address, but certificates have DNS names.
+    /// The name has no domain, so that the operator also reaches members with the wrong domains.
     fn server_name(&self, slot: Slot) -> Option<String> {
-        let pod = self.names.pod(slot);
-        let domain = self.names.peer_domain();
-        Some(format!("{pod}.{domain}"))
+        let names = &self.names;
+        let pod = names.pod(slot);
+        Some(format!("{pod}.{}.{}.svc", names.peers(), names.namespace))
     }
 }
 
@@ -261,6 +269,7 @@ mod tests {
             cluster: "orders".to_owned(),
             uid: ObjectUid::from("u"),
             domain: None,
+            certified_domains: [].into(),
         }
     }
 

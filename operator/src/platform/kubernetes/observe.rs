@@ -3,7 +3,7 @@
 //! Nothing is read from a cache (H50). A failed read is `Unknown` with a reason, and never counts
 //! as a missing object (H8). Independent reads run concurrently.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::{join_all, join4};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
@@ -19,7 +19,7 @@ use super::names::{Names, PodAddresses};
 use super::platform::{Kubernetes, LiveObjects, Observation};
 use super::tls::{self, AdminCredentials, Secrets};
 use super::unused::Pods;
-use super::{Error, lives, slots, template};
+use super::{Error, domains, lives, slots, template};
 use crate::certificates::{Asked, Encryption, Problem};
 use crate::crd::{
     ANNOTATION_REPLACE_CLUSTER, ANNOTATION_ROTATE_CERTIFICATES, FINALIZER, KvCluster, TlsSpec,
@@ -57,6 +57,7 @@ impl Kubernetes {
         }
         let security = self.security(&secrets, &names, secure, now);
         let nodes = self.ask(&names, &pods, &slots, security).await;
+        let names = self.with_domains(names, &nodes, &set, &secrets).await;
         let now_s = now.0 / 1000;
         let begun = secure && (left || record.is_bootstrapped());
         let there = (set.known().filter(|_| begun), &pods, &nodes);
@@ -155,14 +156,44 @@ impl Kubernetes {
         slots.refused = self.refused_pod(names, slots).await;
     }
 
+    /// Returns the names of the cluster's objects. Addresses also need [`Self::with_domains`].
     pub(super) fn names(&self, object: &KvCluster) -> Names {
-        let domain = object.spec.cluster_domain.as_ref();
         Names {
             namespace: self.namespace.clone(),
             cluster: self.name.clone(),
             uid: ObjectUid(object.uid().unwrap_or_default()),
-            domain: domain.or(self.domain.as_ref()).cloned(),
+            domain: object.spec.cluster_domain.clone(),
+            certified_domains: BTreeSet::new(),
         }
+    }
+
+    /// Adds the DNS domains that the cluster uses. This needs no quorum, because members with the
+    /// wrong certificates cannot form one.
+    async fn with_domains(
+        &mut self,
+        names: Names,
+        nodes: &Nodes,
+        set: &Seen<Option<Value>>,
+        secrets: &Result<Secrets, Error>,
+    ) -> Names {
+        let peer_urls = match &mut self.members {
+            Some(members) => members.stored_peer_urls(nodes).await,
+            None => Vec::new(),
+        };
+        let certified = secrets.as_ref().map(tls::dns_names).unwrap_or_default();
+
+        let sources = domains::Sources {
+            flag: self.domain.as_deref(),
+            peer_urls: &peer_urls,
+            set: set.known().and_then(Option::as_ref),
+            certified: &certified,
+        };
+        let names = domains::complete(names, &sources);
+
+        if let Some(members) = &mut self.members {
+            members.addresses.names = names.clone();
+        }
+        names
     }
 
     fn security(
@@ -387,7 +418,7 @@ fn object_view(object: &KvCluster, left: bool, keyspaces: Seen<Vec<String>>) -> 
         deleting,
         // The `orphan` finalizer disappears once all dependents are orphaned, so check `left` too.
         orphans: deleting && (orphans || left),
-        finalizer: object.finalizers().iter().any(|name| name == FINALIZER),
+        finalizer: Some(object.finalizers().iter().any(|name| name == FINALIZER)),
         keyspaces,
         is_replaced: object
             .annotations()

@@ -32,7 +32,7 @@ pub struct Kubernetes {
     pub(super) client: Client,
     pub(super) namespace: String,
     pub(super) name: String,
-    /// The DNS domain of clusters whose spec names none.
+    /// The operator's `--cluster-domain`.
     pub(super) domain: Option<String>,
     pub(super) settings: SettingsCheck,
     pub(super) clock: Clock,

@@ -45,7 +45,6 @@ impl Kubernetes {
             spec: &cluster.spec,
             epoch: record.epoch_due(),
             voters: 0,
-            grows: false,
             quota_bytes: 0,
             account: None,
             restarted_at: None,

@@ -280,7 +280,7 @@ impl Platform for Local {
             generation: self.state.generation,
             deleting: false,
             orphans: false,
-            finalizer: true,
+            finalizer: None,
             keyspaces: Seen::Known(Vec::new()),
             is_replaced: false,
             requests_stay: true,
@@ -323,7 +323,7 @@ impl Platform for Local {
     async fn apply(&mut self, seen: &mut Observation<()>, step: &Step) -> Result<(), Error> {
         match step {
             // A manifest file has no finalizer, certificates or labels.
-            Step::AddFinalizer
+            Step::SetFinalizer { .. }
             | Step::DropFinalizer
             | Step::Certify { .. }
             | Step::RevokeStrays { .. }
@@ -352,10 +352,14 @@ impl Platform for Local {
                 Volume::of(&self.slot_dir(*slot)).mark_deleting(uid)
             }
             Step::ReleaseVolume { slot, uid } => Volume::of(&self.slot_dir(*slot)).release(uid),
-            // A directory has no size to change, and there is no StatefulSet.
-            Step::ResizeVolume { .. } | Step::OrphanSlots | Step::RollBack => Err(Error::Refused(
-                format!("step {} does not apply to a local cluster", step.name()),
-            )),
+            // A directory has no size to change, there is no StatefulSet, and a process always stops.
+            Step::ResizeVolume { .. }
+            | Step::OrphanSlots
+            | Step::RollBack
+            | Step::AbandonSlot { .. } => Err(Error::Refused(format!(
+                "step {} does not apply to a local cluster",
+                step.name()
+            ))),
             Step::SetSlots { count, was } => self.set_slots(*count, *was),
             Step::DeleteSlots => self.save(State {
                 slots: None,
@@ -421,6 +425,7 @@ fn waiting_for_volume(slot: Slot, label: String, epoch: u64) -> InstanceView {
         trouble: None,
         host: None,
         zone: None,
+        is_overdue: false,
         orphan: false,
         uid: SlotUid(format!("none-{slot}")),
         state: LifeState::Pending(Pending::VolumeMissing),

@@ -15,7 +15,7 @@ use super::clocks::clock_ahead;
 use super::passes::{Operator, condition, message, names, serving, status};
 use super::sets::{Around, apply_cluster_with, edit, now_s};
 
-fn managed() -> Value {
+pub(super) fn managed() -> Value {
     json!({"peer": {"mode": "OperatorManaged"}, "client": {"mode": "OperatorManaged"}})
 }
 
@@ -30,7 +30,7 @@ pub(super) fn entry(store: &Store, secret: &str, key: &str) -> Vec<u8> {
     bytes.0
 }
 
-fn leaf(around: &Around, secret: &str) -> Certificate {
+pub(super) fn leaf(around: &Around, secret: &str) -> Certificate {
     let chain = files::certificates("tls.crt", &entry(&around.api.store(), secret, "tls.crt"));
     Certificate::parse(&chain.expect("a chain")[0]).expect("a leaf")
 }

@@ -53,7 +53,6 @@ fn keyspaces(around: &Around) -> Keyspaces {
     Keyspaces {
         client: around.api.client(),
         namespace: NAMESPACE.to_owned(),
-        domain: None,
         settings: member_settings,
         clock: Clock::default(),
         turns: Turns::default(),

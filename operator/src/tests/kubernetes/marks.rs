@@ -1,6 +1,8 @@
 //! Tests of manual interference and impossible requests: removed labels, deleted PVCs, objects that
 //! Kubernetes rejects, and volumes left by an earlier cluster.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
 use super::api::collection;
@@ -70,6 +72,9 @@ async fn h61_removed_labels_and_pvc_ownership_annotations_are_restored() {
 async fn h61_removed_finalizer_is_restored() {
     let around = Around::new().await;
     let mut operator = serving(&around, 1).await;
+    let policy = json!({"spec": {"storage": {"whenDeleted": "Delete"}}});
+    edit(&around, &policy);
+    operator.converged().await;
     meddle(
         &around,
         "kvclusters",
@@ -172,7 +177,7 @@ async fn h63_retained_volumes_are_adopted_with_one_spec_change() {
 }
 
 #[tokio::test]
-async fn h63_unprovisioned_pvc_is_deleted_with_its_cluster() {
+async fn h63_unprovisioned_pvc_does_not_block_the_next_cluster() {
     let around = Around::new().await;
     apply_cluster(&around, 1);
     around.group().unscheduled.insert(0);
@@ -181,14 +186,19 @@ async fn h63_unprovisioned_pvc_is_deleted_with_its_cluster() {
     assert_eq!(names(&around, "persistentvolumeclaims"), ["data-orders-0"]);
     delete(&around);
     operator.converged().await;
-    around.settle();
-    assert_eq!(
-        names(&around, "persistentvolumeclaims"),
-        Vec::<String>::new()
-    );
-    around.group().unscheduled.clear();
+    (0..3).for_each(|_| around.settle());
+    let leftover = around.api.store().all("persistentvolumeclaims");
+
     apply_cluster(&around, 1);
-    Operator::new(&around).converged().await;
+    let mut operator = Operator::new(&around);
+    operator.passes(20).await;
+    around.group().unscheduled.clear();
+    operator.converged().await;
+
+    let uid = |claims: &BTreeMap<String, Value>| claims["data-orders-0"]["metadata"]["uid"].clone();
+    let claims = around.api.store().all("persistentvolumeclaims");
+    assert_ne!(uid(&claims), uid(&leftover));
+    assert_eq!(condition(&around, "Ready").0, "True");
 }
 
 #[tokio::test]

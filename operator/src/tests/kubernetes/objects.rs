@@ -18,6 +18,7 @@ fn names() -> Names {
         cluster: "orders".to_owned(),
         uid: ObjectUid::from("11111111-2222-3333-4444-555555555555"),
         domain: None,
+        certified_domains: [].into(),
     }
 }
 
@@ -38,7 +39,6 @@ fn yaml(cluster: &KvCluster, voters: u32) -> String {
         spec: &cluster.spec,
         epoch: 1,
         voters,
-        grows: true,
         quota_bytes: Sizes::of(&cluster.spec).wanted_quota([]),
         account: None,
         restarted_at: None,
@@ -140,7 +140,6 @@ fn fields_that_do_not_concern_pods_leave_the_template_alone() {
             spec: &cluster.spec,
             epoch: 1,
             voters,
-            grows: true,
             quota_bytes: Sizes::of(&cluster.spec).wanted_quota([]),
             account: None,
             restarted_at: None,
@@ -187,9 +186,10 @@ fn disruption_budget_is_quorum_of_larger_of_current_and_desired_size() {
         (3, 3, 2),
         (5, 5, 3),
         (7, 7, 4),
-        (3, 5, 3),
+        (3, 5, 2),
+        (4, 5, 3),
         (5, 3, 3),
-        (0, 3, 2),
+        (0, 3, 1),
         (2, 2, 2),
     ];
     for (voters, wanted, needed) in table {
@@ -199,7 +199,6 @@ fn disruption_budget_is_quorum_of_larger_of_current_and_desired_size() {
             spec: &cluster.spec,
             epoch: 1,
             voters,
-            grows: true,
             quota_bytes: Sizes::of(&cluster.spec).wanted_quota([]),
             account: None,
             restarted_at: None,
@@ -228,7 +227,6 @@ fn member_pod_meets_the_restricted_pod_security_standard() {
         spec: &cluster.spec,
         epoch: 1,
         voters: 0,
-        grows: true,
         quota_bytes: Sizes::of(&cluster.spec).wanted_quota([]),
         account: None,
         restarted_at: None,
@@ -267,8 +265,7 @@ fn rendered(spec: &serde_json::Value, names: &Names) -> (Value, BTreeMap<String,
         names,
         spec: &cluster.spec,
         epoch: 1,
-        voters: 3,
-        grows: true,
+        voters: cluster.spec.replicas.cast_unsigned(),
         quota_bytes: Sizes::of(&cluster.spec).wanted_quota([]),
         account: None,
         restarted_at: None,
@@ -313,12 +310,9 @@ fn allowed_evictions_depend_on_cluster_size_and_ready_voters() {
     for (size, ready, allowed) in table {
         let (_, objects) = rendered(&json!({"replicas": size}), &names());
         let budget = &objects["poddisruptionbudget/orders"]["spec"];
-        // `rendered` reports three voters, so the budget is for a size of at least three.
-        let needed = i64::max(size, 3) / 2 + 1;
+        let needed = size / 2 + 1;
         assert_eq!(budget["minAvailable"], needed, "{size}");
-        if size >= 3 {
-            assert_eq!(i64::max(ready - needed, 0), allowed, "{ready} of {size}");
-        }
+        assert_eq!(i64::max(ready - needed, 0), allowed, "{ready} of {size}");
         // An unready pod can be evicted while the others meet the budget, even if a ready pod
         // cannot (H39).
         assert_eq!(budget["unhealthyPodEvictionPolicy"], "IfHealthyBudget");

@@ -3,13 +3,21 @@
 use serde_json::json;
 
 use super::passes::{Operator, delete, message, names, serving};
-use super::sets::{Around, apply_cluster_with};
+use super::sets::{Around, apply_cluster_with, edit};
+
+async fn with_finalizer(around: &Around) -> Operator<'_> {
+    let mut operator = serving(around, 1).await;
+    let policy = json!({"spec": {"storage": {"whenDeleted": "Delete"}}});
+    edit(around, &policy);
+    operator.converged().await;
+    operator
+}
 
 #[tokio::test]
 async fn cluster_is_deleted_without_the_crd_of_keyspaces() {
     let around = Around::new().await;
     around.api.store().uninstalled = Some("kvkeyspaces");
-    let mut operator = serving(&around, 1).await;
+    let mut operator = with_finalizer(&around).await;
     delete(&around);
     operator.passes(20).await;
     around.settle();
@@ -19,7 +27,7 @@ async fn cluster_is_deleted_without_the_crd_of_keyspaces() {
 #[tokio::test]
 async fn deletion_waits_while_a_proxy_hides_the_keyspaces() {
     let around = Around::new().await;
-    let mut operator = serving(&around, 1).await;
+    let mut operator = with_finalizer(&around).await;
     around.api.store().misrouted = Some("kvkeyspaces");
     delete(&around);
     operator.passes(20).await;

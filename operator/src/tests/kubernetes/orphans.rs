@@ -27,8 +27,10 @@ fn delete_alone(around: &Around) {
     let mut store = around.api.store();
     let path = format!("{}/orders", collection("kvclusters"));
     let mut cluster = store.objects[&path].clone();
-    let finalizers = cluster["metadata"]["finalizers"].as_array_mut();
-    finalizers.expect("finalizers").push(json!("orphan"));
+    let finalizers = cluster["metadata"]["finalizers"].as_array();
+    let mut finalizers = finalizers.cloned().unwrap_or_default();
+    finalizers.push(json!("orphan"));
+    cluster["metadata"]["finalizers"] = json!(finalizers);
     store.mark_deleted(&path, &cluster);
 }
 

@@ -72,9 +72,10 @@ async fn h43_invalid_spec_changes_no_kubernetes_object() {
 #[tokio::test]
 async fn h27_cluster_with_an_invalid_spec_can_be_deleted() {
     let around = Around::new().await;
-    serving(&around, 3).await;
+    let mut operator = serving(&around, 3).await;
     let policy = json!({"spec": {"storage": {"whenDeleted": "Delete"}}});
     edit(&around, &policy);
+    operator.converged().await;
     edit(&around, &settings("refused"));
     delete(&around);
     // A newly started operator has never seen a valid spec for this cluster.

@@ -213,6 +213,7 @@ async fn h79_standby_survives_updates_hibernation_and_a_lost_volume() {
     }
     delete(&around);
     operator.converged().await;
+    around.settle();
     assert!(names(&around, "kvclusters").is_empty() && names(&around, "pods").is_empty());
 }
 

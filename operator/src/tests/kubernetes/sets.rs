@@ -64,6 +64,8 @@ pub struct Group {
     pub leader: u64,
     /// By member ID: the member's pod ordinal, and whether it is a voter.
     pub members: BTreeMap<u64, (u8, bool)>,
+    /// By member ID: the peer URL that the operator has given it.
+    pub urls: BTreeMap<u64, String>,
     removed: BTreeSet<u64>,
     directories: BTreeMap<String, Directory>,
     /// By ordinal: the name of the running pod, and the UID of its PVC.
@@ -83,6 +85,10 @@ pub struct Group {
     pub parted: BTreeSet<u8>,
     /// The ordinals of pods that cannot be scheduled.
     pub unscheduled: BTreeSet<u8>,
+    /// The number of pods that fit on the nodes, if that is limited.
+    pub places: Option<usize>,
+    /// The UIDs of pods whose node has lost power. They never finish terminating.
+    pub powerless: Vec<Value>,
     /// Whether membership responses list the members in reverse order.
     pub reversed: bool,
     /// The number of kubelet rounds for which a deleted pod keeps running.
@@ -418,15 +424,20 @@ impl Admin for Node {
 
     async fn membership(
         &self,
-        _: Request<pb::MembershipRequest>,
+        request: Request<pb::MembershipRequest>,
     ) -> Answer<pb::MembershipResponse> {
-        let group = self.quorum()?;
+        let group = match request.get_ref().local {
+            true => self.group()?,
+            false => self.quorum()?,
+        };
+        let is_secure = group.files.values().any(|ports| !ports.is_empty());
+        let url = |id: &u64, slot: u8| {
+            let given = group.urls.get(id).cloned();
+            given.unwrap_or_else(|| peer_url(slot, is_secure))
+        };
         let member = |(id, (slot, voter)): (&u64, &(u8, bool))| pb::Member {
             id: *id,
-            peer_urls: vec![peer_url(
-                *slot,
-                group.files.values().any(|ports| !ports.is_empty()),
-            )],
+            peer_urls: vec![url(id, *slot)],
             role: match voter {
                 true => pb::Role::Voter.into(),
                 false => pb::Role::Learner.into(),
@@ -481,6 +492,8 @@ impl Admin for Node {
                 let slot = self.slot;
                 group.members.insert(request.member_id, (slot, true));
                 group.homes.insert(request.member_id, claim);
+                let url = request.peer_urls[0].clone();
+                group.urls.insert(request.member_id, url);
             }
             Ok(Response::new(pb::BootstrapResponse::default()))
         })
@@ -633,6 +646,7 @@ impl Admin for Node {
             let taken = group.members.values().any(|(other, _)| *other == slot);
             assert!(!taken, "two members in slot {slot}");
             group.members.insert(id, (slot, false));
+            group.urls.insert(id, request.peer_urls[0].clone());
             changed(group.config_index, false)
         })
     }
@@ -916,17 +930,30 @@ impl Around {
         let claims = store.all("persistentvolumeclaims");
         for (name, mut pod) in store.all("pods") {
             let slot = slot_of(&name);
-            if !pod["metadata"]["deletionTimestamp"].is_null() && !group.stays(&pod) {
-                store
-                    .objects
-                    .remove(&format!("{}/{name}", collection("pods")));
+            if group.powerless.contains(&pod["metadata"]["uid"]) {
                 continue;
+            }
+            if !pod["metadata"]["deletionTimestamp"].is_null() {
+                if !group.stays(&pod) {
+                    store
+                        .objects
+                        .remove(&format!("{}/{name}", collection("pods")));
+                    continue;
+                }
+                // By the operator's clock, a pod on a working node stops in time.
+                pod["metadata"]["deletionTimestamp"] = json!("2999-01-01T00:00:00Z");
             }
             // Like every other timestamp of this API server, this one lies in the operator's past.
             if let Some(at) = pod.pointer_mut("/metadata/annotations/quorate.dev~1withdrawn-at") {
                 *at = json!(store.time());
             }
             if group.unscheduled.contains(&slot) && pod["status"]["podIP"].is_null() {
+                continue;
+            }
+            if pod["status"]["podIP"].is_null() && !has_place(store, group.places) {
+                pod["status"] = json!({"phase": "Pending", "conditions": [
+                    {"type": "PodScheduled", "status": "False", "message": "Insufficient cpu"}]});
+                store.put(&format!("{}/{name}", collection("pods")), pod);
                 continue;
             }
             let claim = claims.get(&format!("data-{name}"));
@@ -1023,6 +1050,14 @@ impl Around {
             }
         }
     }
+}
+
+/// Returns whether the scheduler can place one more pod.
+fn has_place(store: &Store, places: Option<usize>) -> bool {
+    places.is_none_or(|places| {
+        let pods = store.all("pods").into_values();
+        pods.filter(|pod| !pod["status"]["podIP"].is_null()).count() < places
+    })
 }
 
 /// Returns whether the settings name another UID than the ServiceAccount has.

@@ -416,6 +416,7 @@ impl World {
             trouble: is_stuck.then(|| "it is stuck terminating".to_owned()),
             host: None,
             zone: None,
+            is_overdue: is_stuck,
             orphan: life.orphan,
             epoch: Some(life.epoch),
         }
@@ -503,7 +504,7 @@ impl World {
             generation: 1,
             deleting: self.deleting,
             orphans: false,
-            finalizer: self.finalizer,
+            finalizer: Some(self.finalizer),
             keyspaces: Seen::Known(Vec::new()),
             is_replaced: false,
             requests_stay: self.requests_stay,
@@ -631,8 +632,8 @@ impl World {
                 self.objects_due.retain(|due| due != name);
                 Ok(())
             }
-            Step::AddFinalizer | Step::DropFinalizer => {
-                self.finalizer = *step == Step::AddFinalizer;
+            Step::SetFinalizer { .. } | Step::DropFinalizer => {
+                self.finalizer = *step == Step::SetFinalizer { is_needed: true };
                 Ok(())
             }
             Step::EnsureVolume { stamp, adopt } => self.ensure_volume(stamp, adopt.as_ref()),
@@ -675,6 +676,11 @@ impl World {
             Step::SelectSlot { slot, selected, .. } => {
                 let life = self.lives.get_mut(slot).ok_or("no life")?;
                 life.withdrawn = (!selected).then_some(UnixMs(self.now));
+                Ok(())
+            }
+            Step::AbandonSlot { slot, uid } => {
+                self.lives
+                    .retain(|at, life| at != slot || format!("p{}", life.uid) != uid.0);
                 Ok(())
             }
             Step::RestartSlot { slot, uid } => {
@@ -1114,6 +1120,8 @@ impl World {
 
 pub fn desired(replicas: u32) -> Desired {
     Desired {
+        // A cluster in a pool has the finalizer, so the scripts show every step of its deletion.
+        is_in_pool: true,
         name: "example".to_owned(),
         replicas,
         version: env!("CARGO_PKG_VERSION").to_owned(),

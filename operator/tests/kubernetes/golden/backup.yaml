@@ -27,7 +27,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   annotations:
-    quorate.dev/rendered: bb57a7833903ef98
+    quorate.dev/rendered: 68bfb3a1e26d50c5
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
@@ -109,6 +109,11 @@ spec:
       podSelector:
         matchLabels:
           app.kubernetes.io/name: quorate-operator
+    - namespaceSelector: {}
+      podSelector:
+        matchLabels:
+          app.kubernetes.io/component: operator
+          app.kubernetes.io/part-of: quorate
     ports:
     - port: 2381
       protocol: TCP

@@ -27,7 +27,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   annotations:
-    quorate.dev/rendered: f792291132c87ec6
+    quorate.dev/rendered: 70433d260580eac0
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
@@ -79,6 +79,11 @@ spec:
       podSelector:
         matchLabels:
           app.kubernetes.io/name: quorate-operator
+    - namespaceSelector: {}
+      podSelector:
+        matchLabels:
+          app.kubernetes.io/component: operator
+          app.kubernetes.io/part-of: quorate
     ports:
     - port: 2381
       protocol: TCP

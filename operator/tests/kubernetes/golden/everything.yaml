@@ -3,7 +3,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   annotations:
-    quorate.dev/rendered: 760f0053df656ddf
+    quorate.dev/rendered: f909797928d163f4
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
@@ -55,6 +55,11 @@ spec:
       podSelector:
         matchLabels:
           app.kubernetes.io/name: quorate-operator
+    - namespaceSelector: {}
+      podSelector:
+        matchLabels:
+          app.kubernetes.io/component: operator
+          app.kubernetes.io/part-of: quorate
     ports:
     - port: 2381
       protocol: TCP

@@ -1,10 +1,10 @@
 //! The list of scenarios, and the suite that each belongs to.
 
 use super::{
-    backup, cel, cleanup, client_tls, copies, deletion, diagnostics, drain, fields, fleet,
-    full_volumes, hosted, install, interference, keyspaces, kubeadm, lifecycle, manifests, manual,
-    namespace, nodes, objects, operator_faults, platforms, plugin, pool_restore, production, quota,
-    recover, release, rewind, store, takeover, tls, upgrade, users,
+    backup, cel, cleanup, client_tls, copies, dead_nodes, deletion, diagnostics, domains, drain,
+    fields, fleet, full_volumes, hosted, install, interference, keyspaces, kubeadm, lifecycle,
+    manifests, manual, namespace, nodes, objects, operator_faults, platforms, plugin, pool_restore,
+    production, quota, recover, release, rewind, store, takeover, tls, upgrade, users,
 };
 use crate::kube::Kube;
 use anyhow::Result;
@@ -327,6 +327,14 @@ pub const SCENARIOS: &[Scenario] = &[
         run: nodes::three_nodes,
     },
     Scenario {
+        name: "power-loss",
+        suite: Suite::Platforms,
+        shows: "when the leader's node dies, the manual's clients recover within 20 s, the operator \
+            moves, and a replacement finishes",
+        needs: Needs::Image,
+        run: dead_nodes::three_times,
+    },
+    Scenario {
         name: "ipv6",
         suite: Suite::Platforms,
         shows: "the chart installs and a cluster scales on an IPv6-only Kubernetes",
@@ -353,6 +361,13 @@ pub const SCENARIOS: &[Scenario] = &[
         shows: "a cluster of the latest release is upgraded with Helm and rolled back under writes",
         needs: Needs::Operator,
         run: release::upgrade,
+    },
+    Scenario {
+        name: "domains",
+        suite: Suite::Fleets,
+        shows: "clusters of the latest release survive the upgrade and the loss of clusterDomain",
+        needs: Needs::Operator,
+        run: domains::forgotten,
     },
     Scenario {
         name: "store",

@@ -89,23 +89,6 @@ pub const CASES: &[Case] = &[
     ),
     change(
         "",
-        "spec.replicas cannot be changed while",
-        spec(r#"{"spec":{"replicas":3,"hibernate":true}}"#),
-        r#"{"spec":{"hibernate":false}}"#,
-        r#"{"spec":{"replicas":5}}"#,
-    ),
-    change(
-        "",
-        "scaling is in progress",
-        Before {
-            object: r#"{"spec":{"replicas":5}}"#,
-            status: r#"{"status":{"operation":{"type":"ScaleUp","fromReplicas":3,"toReplicas":5}}}"#,
-        },
-        r#"{"spec":{"replicas":3}}"#,
-        r#"{"spec":{"replicas":1}}"#,
-    ),
-    change(
-        "",
         "bootstrap cannot be changed once the cluster exists",
         Before {
             object: r#"{"spec":{"bootstrap":{"new":{}}}}"#,

@@ -38,17 +38,21 @@ pub fn install(kube: &Kube) -> Result<()> {
     with_chart(kube, "install", &[], &[])
 }
 
-/// Installs the chart of a released commit.
-pub fn install_release(kube: &Kube, release: Release) -> Result<()> {
+/// Installs the chart of a released commit with these values, or changes its values.
+pub fn install_release(kube: &Kube, release: Release, values: &[&str]) -> Result<()> {
     create_namespace(kube, SYSTEM)?;
     let chart = release.source()?.join("charts/quorate-operator");
-    let args = [
-        "install",
+    let chart = chart.to_string_lossy();
+
+    let mut args = vec![
+        "upgrade",
+        "--install",
         RELEASE,
-        &chart.to_string_lossy(),
+        &chart,
         "--wait",
         "--timeout=90s",
     ];
+    args.extend(values.iter().flat_map(|value| ["--set", value]));
     helm(kube, &args).map(drop)
 }
 

@@ -6,8 +6,9 @@ use crate::traces::processes_of;
 use crate::versions;
 use anyhow::{Context, Result, ensure};
 use quorate_support::process::Process;
-use quorate_support::{conda, wait};
+use quorate_support::{conda, shell, wait};
 use rustix::process::{Pid, Signal, kill_process};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -38,7 +39,25 @@ fn program_of(kube: &Kube, pod_uid: &str) -> Result<u32> {
 }
 
 /// Kills the kubelet, the container runtime and all containers of a node, and keeps them stopped.
+/// From then on, the node sends no packet, so it does not reset its connections either.
 pub fn power_off(kube: &Kube, node: Node) -> Result<()> {
+    let namespace = node.namespace().context("the first node must stay on")?;
+    let network = format!("--net={}", kube.inside(Path::new(&namespace)).display());
+    for family in kube.topology.families() {
+        let version = family.choose("-4", "-6");
+        let rule = [
+            &network,
+            "ip",
+            &version,
+            "rule",
+            "add",
+            "blackhole",
+            "priority",
+            "1",
+        ];
+        shell::output("nsenter", &rule)?;
+    }
+
     std::fs::write(kube.run().power_off(node), "")?;
     let group = kube.run().cgroup_of(node) + "/";
     let folder = kube.run().node(node);

@@ -1,7 +1,7 @@
 //! Applies one action to a cluster under a write load, waits for convergence, and checks the
 //! measurements.
 
-use super::clients::EtcdClients;
+use super::clients::{EtcdClients, Setup};
 use super::cluster::Cluster;
 use super::writer::Writer;
 use super::{Kube, now, seconds_since};
@@ -99,8 +99,8 @@ impl UnderLoad {
         work: impl FnOnce(&Cluster) -> Result<()>,
     ) -> Result<()> {
         let clients = match allowed.failures {
-            true => None,
-            false => Some(self.start_clients()?),
+            true => Vec::new(),
+            false => self.start_clients()?,
         };
         self.cluster.mark();
         self.writer.mark();
@@ -139,7 +139,7 @@ impl UnderLoad {
             "{down} voters were down at once, in the order {order:?}\n{}",
             self.cluster.evidence()
         );
-        if let Some(clients) = clients {
+        for clients in clients {
             let finished = clients.finish();
             finished.with_context(|| self.cluster.evidence())?;
         }
@@ -147,8 +147,15 @@ impl UnderLoad {
         self.no_ghosts(replicas)
     }
 
-    fn start_clients(&self) -> Result<EtcdClients> {
-        EtcdClients::start(self.cluster.kube(), self.cluster.client_address()?, None)
+    /// Starts clients with default settings. With several nodes, it adds those of the manual.
+    fn start_clients(&self) -> Result<Vec<EtcdClients>> {
+        let has_nodes = self.cluster.kube().topology.extra_nodes > 0;
+        let setups = [
+            Some(Setup::Defaults),
+            has_nodes.then_some(Setup::Documented),
+        ];
+        let start = |setup| EtcdClients::start(&self.cluster, setup, None);
+        setups.into_iter().flatten().map(start).collect()
     }
 
     /// Checks that `member list` shows `replicas` members, and that the identity is unchanged.

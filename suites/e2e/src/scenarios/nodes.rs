@@ -53,11 +53,11 @@ pub fn three_nodes(outer: &Kube) -> Result<()> {
     })
 }
 
-fn rows(object: &Value) -> impl Iterator<Item = &Value> {
+pub(super) fn rows(object: &Value) -> impl Iterator<Item = &Value> {
     object["status"]["members"].as_array().into_iter().flatten()
 }
 
-fn column(object: &Value, field: &str) -> BTreeSet<String> {
+pub(super) fn column(object: &Value, field: &str) -> BTreeSet<String> {
     rows(object).map(|row| text(&row[field])).collect()
 }
 

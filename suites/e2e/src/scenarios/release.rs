@@ -16,7 +16,7 @@ const LEVEL_TIMEOUT: Duration = Duration::from_secs(120);
 pub fn upgrade(kube: &Kube) -> Result<()> {
     kube.load(&image::of_release(LATEST)?)?;
     chart::remove(kube)?;
-    chart::install_release(kube, LATEST)?;
+    chart::install_release(kube, LATEST, &[])?;
     let load = UnderLoad::create(kube, "release", &plain("release", 3, ""), 3)?;
     // The released operator emits Warning events even during routine steps.
     load.cluster.expect_warnings()?;

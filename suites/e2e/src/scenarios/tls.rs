@@ -4,7 +4,7 @@
 //! The writer starts this tree's binary once per write. Every request is therefore a new handshake
 //! with the current files, which it reads from the Secret as applications do.
 
-use super::clients::EtcdClients;
+use super::clients::{EtcdClients, Setup};
 use super::cluster::{CONVERGED_MAX, Cluster, condition};
 use super::follow::{lock, text};
 use super::{Kube, now, seconds_since};
@@ -79,7 +79,7 @@ fn etcd_clients(cluster: &Cluster, folder: &Path) -> Result<EtcdClients> {
     ] {
         put(folder, file, secret(cluster, &name, key)?.as_bytes())?;
     }
-    EtcdClients::start(cluster.kube(), cluster.client_address()?, Some(folder))
+    EtcdClients::start(cluster, Setup::Defaults, Some(folder))
 }
 
 /// Waits until `TLSReady` is true, no rotation is in progress, and `holds` is true.

@@ -32,8 +32,7 @@ pub(super) struct Connected {
 impl Keyspaces {
     pub(super) fn platform(&self, cluster: &str) -> Kubernetes {
         let client = self.client.clone();
-        let domain = self.domain.clone();
-        Kubernetes::new(client, &self.namespace, cluster, domain, self.settings)
+        Kubernetes::new(client, &self.namespace, cluster, None, self.settings)
     }
 
     /// Returns whether any member of a cluster has a pod.

@@ -38,8 +38,6 @@ use crate::validate::SettingsCheck;
 pub struct Keyspaces {
     pub client: Client,
     pub namespace: String,
-    /// The DNS domain of clusters whose spec names none.
-    pub domain: Option<String>,
     pub settings: SettingsCheck,
     pub clock: Clock,
     pub turns: Turns,

@@ -1,7 +1,7 @@
 //! The PodDisruptionBudget for the voters.
 //!
-//! The budget is an integer, never a percentage: the quorum of the voters. It rises before a voter
-//! is added, and falls only after one was removed (H37, H38).
+//! The budget is an integer, never a percentage: the quorum of the voters. It rises before a learner
+//! is promoted, and falls only after one was removed (H37, H38).
 
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -17,13 +17,7 @@ pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
     if !wanted.enabled {
         return Ok(absent::<PodDisruptionBudget>(names.cluster.clone()));
     }
-    let target = u32::try_from(inputs.spec.replicas).unwrap_or(0);
-    // Until members are being added, the desired size would only block a rolling update.
-    let size = match inputs.grows || inputs.voters == 0 {
-        true => inputs.voters.max(target),
-        false => inputs.voters,
-    };
-    let needed = size / 2 + 1;
+    let needed = inputs.voters / 2 + 1;
     let selector = names.serving_selector(inputs.epoch);
     let policy = match wanted.unhealthy_pod_eviction_policy {
         EvictionPolicy::IfHealthyBudget => "IfHealthyBudget",

@@ -7,7 +7,7 @@ use kube::core::ApiResource;
 use serde_json::{Value, json};
 
 use super::super::names::Names;
-use super::super::tls::{Source, cluster_names, holder, mode};
+use super::super::tls::{Source, certified_names, holder, mode};
 use super::{Inputs, Object, RENDERED, annotate, digest, prune};
 use crate::certificates::Use;
 use crate::crd::{IssuerRef, TlsMode, TlsSpec};
@@ -51,9 +51,8 @@ fn certificate(inputs: &Inputs, of: Use, issuer: &IssuerRef, duration: &str) -> 
         Use::Peer => &["digital signature", "server auth", "client auth"],
         Use::Client => &["digital signature", "server auth"],
     };
-    let holders = cluster_names(names);
-    let (addresses, dns): (Vec<String>, Vec<String>) = holders
-        .alternatives_with(holder(of), &inputs.spec.tls.client.extra_names)
+    let certified = certified_names(names, &inputs.spec.tls, holder(of));
+    let (addresses, dns): (Vec<String>, Vec<String>) = certified
         .into_iter()
         .partition(|name| name.parse::<std::net::IpAddr>().is_ok());
     let mut body = json!({

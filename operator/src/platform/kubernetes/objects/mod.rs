@@ -48,10 +48,8 @@ pub struct Inputs<'a> {
     pub names: &'a Names,
     pub spec: &'a KvClusterSpec,
     pub epoch: u64,
-    /// The last observed number of voters, for the PodDisruptionBudget.
+    /// The voters that the PodDisruptionBudget protects, including one that is about to be promoted.
     pub voters: u32,
-    /// Whether the cluster is being created, or a member is being added.
-    pub grows: bool,
     /// The quota that the members should have now. See `fit.rs`.
     pub quota_bytes: u64,
     /// The members' ServiceAccount, if that exists.

@@ -170,7 +170,7 @@ pub(super) fn common_container(spec: &KvClusterSpec) -> Container {
         // This puts the last log lines in the pod's status, so a condition can quote them without
         // access to the logs.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
-        resources: Some(spec.resources.clone()),
+        resources: Some(spec.resources()),
         security_context: Some(container_security(spec.container_security_context.clone())),
         ..Container::default()
     }

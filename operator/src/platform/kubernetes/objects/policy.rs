@@ -11,12 +11,20 @@ use k8s_openapi::api::networking::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use super::super::names::{PORT_ADMIN, PORT_CLIENT, PORT_METRICS, PORT_PEER};
+use super::super::names::{PORT_ADMIN, PORT_CLIENT, PORT_METRICS, PORT_PEER, owned};
 use super::{Inputs, Object, absent, backup, present, switch};
 use crate::crd::RestoreSpec;
 
 /// Policies apply to the port of the DNS pod, which is 5353 on OpenShift.
 const DNS_PORTS: [u16; 2] = [53, 5353];
+/// Either set of labels identifies the operator's pod. The chart's `nameOverride` changes the first.
+const OPERATOR_LABELS: [&[(&str, &str)]; 2] = [
+    &[("app.kubernetes.io/name", "quorate-operator")],
+    &[
+        ("app.kubernetes.io/part-of", "quorate"),
+        ("app.kubernetes.io/component", "operator"),
+    ],
+];
 
 /// Renders the NetworkPolicy, or marks it as absent if the spec disables it.
 pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
@@ -29,14 +37,11 @@ pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
         pod_selector: Some(labels(names.selector())),
         ..NetworkPolicyPeer::default()
     };
-    let operator = NetworkPolicyPeer {
+    let operator = OPERATOR_LABELS.map(|pairs| NetworkPolicyPeer {
         namespace_selector: Some(LabelSelector::default()),
-        pod_selector: Some(labels(BTreeMap::from([(
-            "app.kubernetes.io/name".to_owned(),
-            "quorate-operator".to_owned(),
-        )]))),
+        pod_selector: Some(labels(owned(pairs))),
         ip_block: None,
-    };
+    });
     let from = |sources: &Vec<NetworkPolicyPeer>| (!sources.is_empty()).then(|| sources.clone());
     let restore = inputs.spec.restore().filter(|_| !inputs.exists);
     let archives = [
@@ -59,7 +64,7 @@ pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
             policy_types: Some(vec!["Ingress".to_owned(), "Egress".to_owned()]),
             ingress: Some(vec![
                 ingress(PORT_PEER, Some(vec![members()])),
-                ingress(PORT_ADMIN, Some(vec![operator])),
+                ingress(PORT_ADMIN, Some(operator.into())),
                 ingress(PORT_CLIENT, from(&wanted.client_from)),
                 ingress(PORT_METRICS, from(&wanted.metrics_from)),
             ]),

@@ -107,6 +107,7 @@ fn inputs_digest(inputs: &Inputs) -> Result<String, String> {
             fields.remove(field);
         }
         fields.insert("config".to_owned(), json!(cold(inputs.spec)));
+        fields.insert("resources".to_owned(), json!(inputs.spec.resources()));
         if let Some(switch) = inputs.spec.switch() {
             let access = json!([switch.endpoints, switch.secret_name, switch.user]);
             fields.insert("switch".to_owned(), access);

@@ -14,10 +14,11 @@ use super::super::access::call;
 use super::super::apply::{merge, post};
 use super::super::names::Names;
 use super::super::platform::{Kubernetes, Observation};
-use super::pool::extra_names;
 use super::store::{CURRENT, GRACE, Managed, NEXT, PHASE, REPLACED, SINCE, TOKEN, annotation};
 use super::view::{CLIENT_GRACE_S, holder};
-use super::{BUNDLE, KEY, LEAF, authority_name, cluster_names, credentials_name, leaf_name};
+use super::{
+    BUNDLE, KEY, LEAF, authority_name, certified_names, cluster_names, credentials_name, leaf_name,
+};
 use crate::certificates::{
     Asked, Authority, Holder, IssueError, Issued, Phase, Signer, Step, Trust, Use,
 };
@@ -122,8 +123,8 @@ impl Kubernetes {
                     Error::Conflict("there is no CA to sign the certificate".to_owned())
                 })?;
                 let life = (now_s, life_s);
-                let extra = &extra_names(names, &cluster.spec.tls);
-                self.issue_leaf((names, extra), (of, kept), signer, life, asked.as_ref())
+                let spec = &cluster.spec.tls;
+                self.issue_leaf((names, spec), (of, kept), signer, life, asked.as_ref())
                     .await
             }
             Step::Wait { .. } | Step::Rest { .. } => Err(Error::Refused(format!(
@@ -181,14 +182,16 @@ impl Kubernetes {
 
     async fn issue_leaf(
         &self,
-        (names, extra): (&Names, &[String]),
+        (names, spec): (&Names, &TlsSpec),
         (of, kept): (Use, &Managed),
         signer: &Authority,
         (now_s, life_s): (i64, i64),
         asked: Option<&Asked>,
     ) -> Result<(), Error> {
         let issue = |holder: Holder| {
-            let issued = signer.issue_with(&cluster_names(names), holder, extra, now_s, life_s);
+            let common_name = cluster_names(names).common_name(holder);
+            let certified = certified_names(names, spec, holder);
+            let issued = signer.sign(common_name, certified, holder, now_s, life_s);
             let issued = issued.map_err(refused)?;
             Ok::<Change, Error>(Change::default().pair((LEAF, KEY), &issued))
         };

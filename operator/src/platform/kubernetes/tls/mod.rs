@@ -30,9 +30,12 @@ pub(super) use credentials::AdminCredentials;
 pub(super) use source::{Source, volume_name};
 pub(super) use store::Secrets;
 pub(super) use tenant::TenantCredentials;
-pub(super) use view::{Around, holder, view};
+pub(super) use view::{Around, dns_names, holder, view};
 
-use crate::certificates::{ClusterNames, Use};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use crate::certificates::{ClusterNames, Holder, Use};
 use crate::crd::{KvCluster, TlsMode, TlsSpec};
 use crate::record::Record;
 
@@ -67,6 +70,35 @@ pub(super) fn cluster_names(names: &Names) -> ClusterNames {
         peer_service: names.peers(),
         client_services: vec![names.client()],
     }
+}
+
+/// Returns the DNS names and IP addresses in the certificate of a holder.
+pub(super) fn certified_names(names: &Names, spec: &TlsSpec, holder: Holder) -> Vec<String> {
+    let mut all = Vec::new();
+    for domain in [None]
+        .into_iter()
+        .chain(names.certified_domains.iter().map(Some))
+    {
+        let in_domain = ClusterNames {
+            domain: domain.cloned(),
+            ..cluster_names(names)
+        };
+        all.extend(in_domain.alternatives(holder));
+    }
+
+    if holder == Holder::ClientPort {
+        let canonical = |name: &String| match name.parse::<IpAddr>() {
+            Ok(address) => address.to_string(),
+            Err(_) => name.clone(),
+        };
+        all.push(names.client());
+        all.extend(spec.client.extra_names.iter().map(canonical));
+        all.extend(pool::service_wildcards(names, spec));
+    }
+
+    let mut seen = BTreeSet::new();
+    all.retain(|name| seen.insert(name.clone()));
+    all
 }
 
 /// Returns whether the peer and admin ports use TLS. The spec cannot change this once the cluster

@@ -40,16 +40,17 @@ impl Shared {
     }
 }
 
-/// Returns the additional names of the client port's certificate. With a shared client CA, they
-/// cover every Service of the namespace, so that a new keyspace needs no new certificate.
-pub(super) fn extra_names(names: &Names, spec: &TlsSpec) -> Vec<String> {
-    let mut extra = spec.client.extra_names.clone();
-    if spec.client.authority_secret_name.is_some() {
-        let services = format!("*.{}.svc", names.namespace);
-        extra.extend(names.domain.iter().map(|it| format!("{services}.{it}")));
-        extra.push(services);
+/// Returns the names that cover every Service of the namespace, if the client CA is shared. A new
+/// keyspace then needs no new certificate.
+pub(super) fn service_wildcards(names: &Names, spec: &TlsSpec) -> Vec<String> {
+    if spec.client.authority_secret_name.is_none() {
+        return Vec::new();
     }
-    extra
+
+    let short = format!("*.{}.svc", names.namespace);
+    let domains = names.certified_domains.iter();
+    let long = domains.map(|domain| format!("{short}.{domain}"));
+    long.chain([short.clone()]).collect()
 }
 
 impl Kubernetes {

@@ -9,10 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::core::v1::Pod;
 use quorate_api::tls::{Certificate, files, provider};
 
-use super::pool::extra_names;
 use super::source::Source;
 use super::store::{GRACE, Managed, REPLACED, SINCE, Secrets, TOKEN, annotation, digest, entry};
-use super::{BUNDLE, KEY, LEAF, cluster_names, credentials_name, provided};
+use super::{BUNDLE, KEY, LEAF, certified_names, credentials_name, provided};
 use crate::certificates::{
     Asked, Authority, AuthorityFacts, Facts, Holder, LeafFacts, MemberFacts, Problem, Request, Use,
     UseView,
@@ -195,8 +194,7 @@ fn leaf(kept: &Managed, holder: Holder, around: &Around) -> Option<LeafFacts> {
         let address = name.parse().is_ok_and(|ip| leaf.ip_addresses.contains(&ip));
         address || leaf.dns_names.contains(name)
     };
-    let extra = &extra_names(around.names, around.spec);
-    let wanted = cluster_names(around.names).alternatives_with(holder, extra);
+    let wanted = certified_names(around.names, around.spec, holder);
     // A name that is removed from the spec must leave the certificate too.
     let has_no_others = leaf.dns_names.len() + leaf.ip_addresses.len() == wanted.len();
     Some(LeafFacts {
@@ -206,6 +204,14 @@ fn leaf(kept: &Managed, holder: Holder, around: &Around) -> Option<LeafFacts> {
         not_before_s: leaf.not_before_s,
         not_after_s: leaf.not_after_s,
     })
+}
+
+/// Returns the DNS names in all certificates that the members present.
+pub(in super::super) fn dns_names(secrets: &Secrets) -> Vec<String> {
+    let managed = secrets.managed.values().map(|it| it.leaf_secret.as_ref());
+    let provided = secrets.provided.values().map(|it| it.secret.as_ref());
+    let leaves = managed.chain(provided).filter_map(parse);
+    leaves.flat_map(|leaf| leaf.dns_names).collect()
 }
 
 /// Parses the leaf certificate of a Secret. Returns `None` unless the private key matches it.
