@@ -178,7 +178,7 @@ fn fields_that_do_not_concern_pods_leave_the_template_alone() {
 }
 
 #[test]
-fn disruption_budget_is_quorum_of_larger_of_current_and_desired_size() {
+fn disruption_budget_is_the_quorum_of_the_voters() {
     let names = names();
     // Columns: current voters, desired voters, expected `minAvailable`.
     let table = [

@@ -405,9 +405,9 @@ pub const ROWS: &[Row] = &[
         script("expand_r02_remount_keeps_quorum", "RemountWithoutGate"),
     ]),
     row(37, "The disruption budget shrinks as members fail",
-        "the budget is an integer: the quorum of the voters, or of the desired size while members are added",
+        "the budget is an integer: the quorum of the voters, including a learner that is about to be promoted",
         &[Fault::Rendered], &[
-        test(OBJECTS, "disruption_budget_is_quorum_of_larger_of_current_and_desired_size", "BudgetFollowsTheLiving"),
+        test(OBJECTS, "disruption_budget_is_the_quorum_of_the_voters", "BudgetFollowsTheLiving"),
     ]),
     row(38, "The budget counts learners and removed members",
         "only a voter becomes ready, and a pod is withdrawn before its member is removed",
@@ -478,7 +478,7 @@ pub const ROWS: &[Row] = &[
         elsewhere("node/src/server/tests/tls.rs", "plaintext_is_rejected_with_a_reason_on_client_and_admin_tls_ports"),
     ]),
     row(48, "The cluster's domain is not cluster.local",
-        "names end in a suffix that every resolver completes, or in the domain from the spec",
+        "names end in a suffix that every resolver completes, or in the domain that the cluster was created with",
         &[Fault::Rendered], &[
         test(OBJECTS, "member_names_end_in_the_configured_domain", "DomainIsFixed"),
     ]),
