@@ -60,8 +60,8 @@ resources:
 
 # Node selector of the operator's pods.
 nodeSelector: {}
-# Tolerations of the operator's pods. Unless you tolerate that here, they leave a node as soon as it is
-# not ready or unreachable.
+# Tolerations of the operator's pods. By default, a pod is evicted as soon as its node is not ready or
+# unreachable. A toleration for these taints overrides that.
 tolerations: []
 # Affinity of the operator's pods.
 affinity: {}

@@ -221,7 +221,7 @@ impl<'a> Facts<'a> {
     }
 
     /// Returns whether the pod with this ordinal does not fit on any node, or into a quota.
-    pub fn has_no_place(&self, slot: Slot) -> bool {
+    pub fn is_unschedulable(&self, slot: Slot) -> bool {
         let Some(life) = self.life(slot) else {
             let slots = self.observed.slots.known();
             return slots.is_some_and(|slots| slots.refused.is_some());

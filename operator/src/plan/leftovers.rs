@@ -43,7 +43,7 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     above_bound(facts).map_or(Decision::Pass, Decision::Act)
 }
 
-/// Gives up a pod that does not stop, once its member is removed and its volume is being deleted.
+/// Deletes an overdue pod by force, once its member is removed and its volume is being deleted.
 /// Even if its process still runs, it cannot vote, and no other pod will use that volume.
 fn overdue_pod(facts: &Facts) -> Option<Step> {
     let is_discarded = |slot: Slot| matches!(facts.volume(slot), Ok(Some(it)) if it.deleting);

@@ -7,7 +7,7 @@
 use super::guard::{ADD_LEARNER, PROMOTE, REMOVE_LEARNER, pass};
 use super::objects::raise_to;
 use super::{Decision, Facts, Note, Outcome, Reason, Step, Verdict, end, note, unread};
-use super::{scale_down, update, volumes};
+use super::{replace, scale_down, update, volumes};
 use crate::ids::{DirectoryId, MemberId, Slot, VolumeUid};
 use crate::observed::{LifeState, NodeState, NodeView, Refusing, Role, Seen};
 use crate::record::{Abort, Backoff, Newcomer, Operation, OperationKind};
@@ -155,13 +155,23 @@ fn reason_to_abort(facts: &Facts, arrival: &Arrival) -> Option<Abort> {
     } else if node.is_some_and(|node| has_been(&node.state, newcomer.member)) {
         // The node has joined but is not in the linearizable membership, so it was removed.
         return Some(Abort::Removed);
-    } else if facts.has_no_place(slot) && (scale_down::is_due(facts) || update::may_go_first(facts))
-    {
-        // Either change may free the resources that the pod needs.
+    } else if must_make_way(facts, arrival) {
         return Some(Abort::MadeWay);
     }
     let late = facts.observed.now >= newcomer.deadline;
     late.then_some(Abort::LearnerStuck)
+}
+
+/// Returns whether the new pod cannot be scheduled, and another change may free its resources.
+fn must_make_way(facts: &Facts, arrival: &Arrival) -> bool {
+    let slot = arrival.newcomer.slot;
+    // Until a replaced volume is gone, only this operation knows that it must not be reused.
+    let is_cleared = facts
+        .volume(slot)
+        .is_ok_and(|volume| volume.is_none_or(|it| Some(&it.uid) != arrival.condemned));
+
+    let other_is_due = scale_down::is_due(facts) || update::may_precede(facts, slot);
+    is_cleared && facts.is_unschedulable(slot) && other_is_due
 }
 
 fn has_been(state: &NodeState, id: MemberId) -> bool {
@@ -341,14 +351,17 @@ pub(super) fn vacate(facts: &Facts, slot: Slot, member: MemberId, reason: Reason
     })
 }
 
-/// Returns the backoff after an abort. Any backoff lets a rolling update go first. Only a stuck
-/// learner also causes a delay, because that may recur.
+/// Returns the backoff after an abort. It keeps the next attempt from starting before the change
+/// that this one made way for, and it grows if learners keep getting stuck.
 fn backoff(facts: &Facts, newcomer: &Newcomer, abort: Abort) -> Option<Backoff> {
-    if abort == Abort::MadeWay && update::may_go_first(facts) {
+    if abort == Abort::MadeWay && !replace::is_due(facts) {
         return Some(Backoff {
-            attempts: 1,
-            until: facts.observed.now,
-            message: format!("{} could not be scheduled.", facts.pod(newcomer.slot)),
+            attempts: 0,
+            until: facts.observed.now.plus(BACKOFF_MS),
+            message: format!(
+                "Not all pods fit, so {} is added later. Add nodes, or lower spec.replicas.",
+                facts.pod(newcomer.slot)
+            ),
         });
     }
     if abort != Abort::LearnerStuck {

@@ -9,8 +9,7 @@ use crate::observed::Role;
 use crate::record::{Operation, OperationKind, ScaleDown};
 
 pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
-    let wanted = usize::try_from(facts.desired.replicas).unwrap_or(usize::MAX);
-    if facts.voters.len() > wanted {
+    if is_due(facts) {
         begin(facts, verdicts)
     } else {
         Decision::Pass
@@ -51,9 +50,10 @@ fn begin(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     }))
 }
 
-/// Returns whether the spec no longer includes the pod ordinal of some voter.
+/// Returns whether a voter can be removed before any other is added.
 pub(super) fn is_due(facts: &Facts) -> bool {
-    surplus(facts).next().is_some()
+    let wanted = usize::try_from(facts.desired.replicas).unwrap_or(usize::MAX);
+    facts.voters.len() > wanted && surplus(facts).next().is_some()
 }
 
 /// Returns the voters whose pod ordinals the spec no longer includes.

@@ -2,8 +2,9 @@
 
 use super::guard::{ADD_LEARNER, pass};
 use super::newcomer::{self, Arrival};
-use super::{Decision, Facts, Reason, Step, Verdict, note, replace, scale_down, unread, update};
+use super::{Decision, Facts, Reason, Step, Verdict, note, replace, unread, update};
 use crate::ids::Slot;
+use crate::observed::{InstanceView, LifeState, Pending};
 use crate::record::{Abort, Operation, OperationKind, ScaleUp};
 
 /// Starts a scale-up at the lowest pod ordinal that has no member.
@@ -21,11 +22,13 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     let Some(slot) = slots.find(|slot| facts.member_in(*slot).is_none()) else {
         return Decision::Pass;
     };
-    if yields(facts, slot) {
+    // Members are added before any is stopped, unless the last attempt has failed.
+    if facts.observed.record.backoff.is_some() && update::may_precede(facts, slot) {
         return Decision::Pass;
     }
     if let Some(backoff) = &facts.observed.record.backoff
         && facts.observed.now < backoff.until
+        && (backoff.attempts > 0 || facts.healthy != facts.voters)
     {
         return Decision::Wait(note(Reason::LearnerStuck, backoff.message.clone()));
     }
@@ -45,14 +48,6 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     }))
 }
 
-/// Returns whether a later rule goes first, although a member is normally added before any other
-/// is stopped.
-fn yields(facts: &Facts, slot: Slot) -> bool {
-    let has_failed = facts.observed.record.backoff.is_some();
-    let needs_room = facts.has_no_place(slot) && scale_down::is_due(facts);
-    needs_room || (has_failed && update::may_go_first(facts))
-}
-
 pub(super) fn resume(
     facts: &Facts,
     operation: &Operation,
@@ -70,15 +65,29 @@ pub(super) fn resume(
     newcomer::resume(facts, &arrival, verdicts)
 }
 
-/// Returns why to abort a scale-up: `spec.replicas` was lowered again, or a voter is lost. Its
-/// replacement must not wait for a new pod, which may be blocked on capacity or a quota.
+/// Returns why to abort a scale-up: `spec.replicas` was lowered again, a voter has no node, or a
+/// voter is lost. Its replacement must not wait for a new pod, which may never be scheduled.
 fn unwanted(facts: &Facts, up: &ScaleUp) -> Option<Abort> {
     let newcomer = &up.newcomer;
     if newcomer.slot.0 >= facts.desired.replicas {
         return Some(Abort::Reverted);
     }
     let is_added = facts.member(newcomer.member).is_some();
-    (!is_added && replace::is_due(facts)).then_some(Abort::MadeWay)
+    let is_in_the_way = (!is_added && replace::is_due(facts)) || displaces(facts, newcomer.slot);
+    is_in_the_way.then_some(Abort::MadeWay)
+}
+
+/// Returns whether the new pod may have taken the node of a voter whose pod was recreated after it.
+fn displaces(facts: &Facts, slot: Slot) -> bool {
+    let is_placed = |life: &&InstanceView| life.volume.is_some();
+    let Some(new) = facts.life(slot).filter(is_placed) else {
+        return false;
+    };
+
+    let slots = facts.voters.iter().filter_map(|id| facts.member(*id)?.slot);
+    slots.filter_map(|slot| facts.life(slot)).any(|voter| {
+        voter.state == LifeState::Pending(Pending::Unschedulable) && voter.began > new.began
+    })
 }
 
 /// Promotes a learner that no operation tracks, if it has caught up and the spec includes it.

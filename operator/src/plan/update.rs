@@ -137,10 +137,14 @@ fn is_due(facts: &Facts) -> bool {
     is_allowed && voters(facts).iter().any(|(_, _, life)| is_outdated(*life))
 }
 
-/// Returns whether an update is due, and keeps the quorum without the members that are yet to be
-/// added. With fewer voters, a template that does not fit would end the quorum for good.
-pub(super) fn may_go_first(facts: &Facts) -> bool {
-    facts.voters.len() > 2 && facts.healthy == facts.voters && is_due(facts)
+/// Returns whether an update is due, and can safely run before a member is added at this ordinal.
+pub(super) fn may_precede(facts: &Facts, slot: Slot) -> bool {
+    // With fewer voters, a template that does not fit would end the quorum for good.
+    let keeps_quorum = facts.voters.len() > 2 && facts.healthy == facts.voters;
+    // A pod with a lower ordinal cannot be removed, and would take the node of a restarted voter.
+    let is_removable = facts.bound().is_some_and(|bound| slot.0 >= bound);
+
+    keeps_quorum && is_removable && is_due(facts)
 }
 
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
@@ -242,7 +246,7 @@ fn is_given_up(facts: &Facts, update: &Update, slot: Slot) -> bool {
     };
     let is_surplus = slot.0 >= facts.desired.replicas;
 
-    (facts.has_no_place(slot) && scale_down::is_due(facts))
+    (facts.is_unschedulable(slot) && scale_down::is_due(facts))
         || (is_surplus && (is_late(facts, update) || is_lost()))
 }
 

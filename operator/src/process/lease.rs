@@ -18,7 +18,7 @@ use crate::platform::kubernetes::Clock;
 
 /// A holder that has not renewed for this long has lost the lease.
 const DURATION: Duration = Duration::from_secs(15);
-/// A Lease of this age is taken at once. That leaves room for API servers with different clocks,
+/// A Lease of this age is acquired immediately. The age tolerates clock skew between API servers,
 /// and is less than Kubernetes needs to replace the pod of a dead node.
 const ABANDONED_MS: i64 = 30_000;
 const RENEW: Duration = Duration::from_secs(4);
@@ -199,7 +199,7 @@ mod tests {
     use crate::sim::api;
 
     #[tokio::test]
-    async fn only_a_lease_that_was_abandoned_long_ago_is_taken_at_once() {
+    async fn only_a_lease_that_was_abandoned_long_ago_is_acquired_at_once() {
         for (age_ms, expected) in [(0, None), (40_000, Some(1))] {
             let server = api::Api::default();
             let clock = Clock::default();

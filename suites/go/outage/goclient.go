@@ -63,6 +63,7 @@ func newGoClient(to access, isRepeatable bool) *goClient {
 	if *pings > 0 {
 		config.DialKeepAliveTime = *pings
 		config.DialKeepAliveTimeout = pingTimeout
+		config.PermitWithoutStream = true
 	}
 	if isRepeatable {
 		params := grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: connectTimeout}

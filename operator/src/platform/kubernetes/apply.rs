@@ -137,10 +137,7 @@ impl Kubernetes {
             Step::StopSlot { slot, uid, asking } => {
                 self.stop_pod(observation, *slot, uid, *asking).await
             }
-            Step::AbandonSlot { slot, uid } => {
-                let at_once = DeleteParams::default().grace_period(0);
-                delete(&self.pods(), &live.names.pod(*slot), &uid.0, at_once).await
-            }
+            Step::AbandonSlot { slot, uid } => self.abandon_pod(live, *slot, uid).await,
             // The StatefulSet recreates a deleted pod automatically.
             Step::RestartSlot { slot, uid } => self.delete_pod(live, *slot, uid).await,
             Step::LabelSlot { slot, uid, role } => self.label_pod(live, *slot, uid, *role).await,

@@ -96,6 +96,8 @@ impl Kubernetes {
             Ok(both) => both,
             Err(why) => return Seen::Unknown(why),
         };
+        // A Certificate would lose the domains that only the Secrets still show.
+        rendered.retain(|it| live.secrets.is_some() || it.resource.group != ISSUER_GROUP);
         rendered.extend(self.unused_settings(live, &rendered, pods).await);
         // Only a spec change can make a Certificate obsolete, so check once per generation.
         if self.certificates_checked != cluster.metadata.generation {
@@ -290,15 +292,21 @@ fn capacities(volumes: &Seen<BTreeMap<Slot, VolumeView>>, slots: &Seen<SlotsView
 /// Returns the number of voters, including a learner that is about to be promoted. A pod that has
 /// not joined yet may never be scheduled, so counting it could block drains indefinitely.
 fn voters(membership: &Seen<MembershipView>, cluster: &KvCluster, record: &Record) -> u32 {
+    let count = |number: i32| u32::try_from(number).unwrap_or(0);
+    let wanted = count(cluster.spec.replicas);
+
     let Seen::Known(view) = membership else {
+        // Adopted members may be running before their number is known.
         let published = cluster.status.as_ref().and_then(|status| status.replicas);
+        let last = published.filter(|it| *it > 0).map_or(wanted, count);
         let newcomer = record.operation.as_ref().and_then(Operation::newcomer);
-        let may_be_promoted = newcomer.is_some_and(|it| it.directory.is_some());
-        return u32::try_from(published.unwrap_or(0)).unwrap_or(0) + u32::from(may_be_promoted);
+        return last + u32::from(newcomer.is_some_and(|it| it.directory.is_some()));
     };
 
     let counts = |member: &&MemberView| {
-        member.role == Role::Voter || view.changing || (member.caught_up && member.in_contact)
+        let is_wanted = member.slot.is_some_and(|slot| slot.0 < wanted);
+        let is_ready = is_wanted && member.caught_up && member.in_contact;
+        member.role == Role::Voter || is_ready || view.changing
     };
     u32::try_from(view.members.values().filter(counts).count()).unwrap_or(u32::MAX)
 }

@@ -9,16 +9,13 @@ use serde_json::Value;
 
 use super::names::Names;
 
-/// The domain of nearly every Kubernetes cluster.
-const USUAL: &str = "cluster.local";
-
 /// The places in which a cluster's domains can be found.
 pub(super) struct Sources<'a> {
     pub flag: Option<&'a str>,
     /// The peer URLs that running members have stored.
     pub peer_urls: &'a [String],
     pub set: Option<&'a Value>,
-    /// The DNS names in the members' present certificates.
+    /// The DNS names in a present certificate of the members.
     pub certified: &'a [String],
 }
 
@@ -36,8 +33,9 @@ pub(super) fn complete(names: Names, sources: &Sources) -> Names {
     let domain = names.domain.as_deref().or(inherited);
 
     let certified = sources.certified.iter().map(String::as_str);
+    let certified = certified.filter(|name| name.starts_with("*."));
     let all = (certified.filter_map(domain_of).chain(in_use))
-        .chain([Some(USUAL), sources.flag, domain])
+        .chain([sources.flag, domain])
         .flatten();
 
     Names {

@@ -21,8 +21,8 @@ use crate::quantity;
 const REVISION: &str = "controller-revision-hash";
 /// A terminating pod is reported as stuck this many seconds after its grace period has ended.
 const STUCK_S: i64 = 30;
-/// A member has exited this many seconds after its pod was deleted. It takes at most 20 after the
-/// `preStop` hook.
+/// A member has exited this many seconds after its pod was deleted. It needs at most 20 seconds
+/// after the `preStop` hook.
 const EXITED_S: i64 = 30;
 
 /// Returns the planner's view of a pod. `claim` is the current PVC for its ordinal. `revision` is
@@ -226,10 +226,14 @@ fn unbound(claim: &PersistentVolumeClaim, why: &str) -> String {
 }
 
 fn is_overdue(pod: &Pod, now: UnixMs) -> bool {
-    let grace_s = pod.metadata.deletion_grace_period_seconds.unwrap_or(0);
-    let grace_end = pod.metadata.deletion_timestamp.as_ref().map(UnixMs::from);
-    grace_end
-        .is_some_and(|end| now >= end.plus(EXITED_S.saturating_sub(grace_s).saturating_mul(1_000)))
+    let metadata = &pod.metadata;
+    let grace_s = metadata.deletion_grace_period_seconds;
+    let exit_s = EXITED_S.saturating_sub(grace_s.unwrap_or(0));
+    let has_passed =
+        |grace_end: &Time| now >= UnixMs::from(grace_end).plus(exit_s.saturating_mul(1_000));
+
+    // A pod without a grace period waits for a finalizer, and not for its node.
+    grace_s != Some(0) && metadata.deletion_timestamp.as_ref().is_some_and(has_passed)
 }
 
 fn stuck(pod: &Pod, deleted: &Time, now: UnixMs) -> Option<String> {
@@ -238,8 +242,9 @@ fn stuck(pod: &Pod, deleted: &Time, now: UnixMs) -> Option<String> {
     let host = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
     late.then(|| {
         format!(
-            "it is stuck terminating. If node {} is permanently down, replace the member, \
-             delete the Node or taint it node.kubernetes.io/out-of-service.",
+            "it is stuck terminating. If node {} is permanently down, delete its Node or taint \
+             it node.kubernetes.io/out-of-service. If the pod is still a member, you can also \
+             replace it.",
             host.unwrap_or_default()
         )
     })
@@ -318,6 +323,9 @@ mod tests {
         pod.metadata.deletion_timestamp = Some(NOW.plus(60_000).into());
         assert!(!is_overdue(&pod, NOW.plus(29_000)));
         assert!(is_overdue(&pod, NOW.plus(30_000)));
+
+        pod.metadata.deletion_grace_period_seconds = Some(0);
+        assert!(!is_overdue(&pod, NOW.plus(600_000)));
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Explains a missing pod from the events of the StatefulSet controller, the only source of the
 //! cause.
 //!
-//! For example, a quota or an admission policy may forbid the pod. Events are used only for
-//! messages, and never for decisions.
+//! For example, a quota or an admission policy may forbid the pod. An event can be outdated, so
+//! it only changes messages and the order of safe changes.
 //!
 //! Must not know: what follows from the cause.
 

@@ -45,6 +45,17 @@ impl Kubernetes {
         delete(&self.pods(), &name, &uid.0, DeleteParams::default()).await
     }
 
+    /// Removes a pod from the API server at once, although its containers may still run.
+    pub(super) async fn abandon_pod(
+        &self,
+        live: &LiveObjects,
+        slot: Slot,
+        uid: &SlotUid,
+    ) -> Result<(), Error> {
+        let at_once = DeleteParams::default().grace_period(0);
+        delete(&self.pods(), &live.names.pod(slot), &uid.0, at_once).await
+    }
+
     /// Deletes a pod unless it has changed. A pass can take seconds when members do not respond,
     /// and the pod may have become ready since it was read.
     async fn delete_unchanged_pod(

@@ -5,8 +5,10 @@ use std::ops::Range;
 use serde_json::{Value, json};
 
 use super::api::collection;
+use super::dead_nodes::request_replacement;
+use super::orphans::delete_alone;
 use super::passes::{Operator, lose, names, replicas, serving};
-use super::sets::{Around, edit};
+use super::sets::{Around, apply_cluster, edit};
 use crate::crd::schema;
 use crate::tests::rng::Rng;
 
@@ -69,6 +71,21 @@ async fn pod_that_does_not_fit_blocks_neither_a_drain_nor_an_update() {
 }
 
 #[tokio::test]
+async fn pending_pod_returns_the_node_of_a_restarted_voter() {
+    let around = Around::new().await;
+    let mut operator = serving(&around, 3).await;
+    around.group().places = Some(3);
+    edit(&around, &replicas(5));
+    operator.passes(10).await;
+
+    delete_pod(&around, 0);
+    operator.passes(40).await;
+
+    assert_eq!(around.group().voters().len(), 3);
+    assert_eq!(ready_voters(&around), 3);
+}
+
+#[tokio::test]
 async fn only_member_is_not_updated_while_a_new_pod_does_not_fit() {
     let around = Around::new().await;
     let mut operator = serving(&around, 1).await;
@@ -102,6 +119,86 @@ async fn surplus_members_make_room_for_a_pod_with_a_lower_ordinal() {
         assert_eq!(names(&around, "pods"), ["orders-0", "orders-1", "orders-2"]);
         assert_eq!(around.group().voters().len(), 3);
     }
+}
+
+/// Creates five members, and replaces one on nodes that have lost the room for it.
+async fn with_a_pending_replacement(around: &Around) -> Operator<'_> {
+    let mut operator = serving(around, 5).await;
+    around.group().places = Some(4);
+    request_replacement(around, 1);
+    operator.passes(25).await;
+    operator
+}
+
+fn ready_voters(around: &Around) -> usize {
+    let store = around.api.store();
+    let budget = &store.all("poddisruptionbudgets")["orders"];
+    store
+        .ready_pods(&budget["spec"]["selector"]["matchLabels"])
+        .len()
+}
+
+#[tokio::test]
+async fn pending_replacement_never_costs_a_voter_that_the_spec_needs() {
+    let around = Around::new().await;
+    let mut operator = with_a_pending_replacement(&around).await;
+
+    around.group().places = Some(0);
+    edit(&around, &replicas(3));
+    operator.passes(60).await;
+
+    assert_eq!(ready_voters(&around), 3);
+}
+
+#[tokio::test]
+async fn update_does_not_give_the_node_of_a_voter_to_a_pending_replacement() {
+    let around = Around::new().await;
+    let mut operator = with_a_pending_replacement(&around).await;
+
+    restart_all(&around, 1);
+    operator.passes(60).await;
+
+    assert_eq!(ready_voters(&around), 4);
+}
+
+#[tokio::test]
+async fn replacement_of_a_pending_member_discards_its_volume_despite_an_update() {
+    let around = Around::new().await;
+    let mut operator = serving(&around, 4).await;
+    let claim = || {
+        let claims = around.api.store().all("persistentvolumeclaims");
+        claims
+            .get("data-orders-3")
+            .map(|it| it["metadata"]["uid"].clone())
+    };
+    let old = claim();
+
+    edit(
+        &around,
+        &json!({"spec": {"storage": {"whenScaled": "Retain"}}}),
+    );
+    around.group().places = Some(3);
+    delete_pod(&around, 3);
+    restart_all(&around, 1);
+    operator.passes(10).await;
+    request_replacement(&around, 3);
+    operator.passes(30).await;
+
+    assert_ne!(claim(), old);
+}
+
+#[tokio::test]
+async fn budget_protects_adopted_members_before_they_respond() {
+    let around = Around::new().await;
+    let mut operator = serving(&around, 5).await;
+    delete_alone(&around);
+    operator.passes(5).await;
+
+    around.group().mute.extend(0..5);
+    apply_cluster(&around, 5);
+    Operator::new(&around).passes(30).await;
+
+    assert_eq!(min_available(&around), 3);
 }
 
 /// Changes `replicas` at random moments, between updates, evictions and restarts of the operator.
@@ -145,10 +242,7 @@ async fn run(seed: u64) -> Result<(), String> {
 /// Returns whether the disruption budget allows the eviction of a ready pod.
 fn may_evict(around: &Around) -> bool {
     let needed = min_available(around).as_u64().unwrap();
-    let store = around.api.store();
-    let budget = &store.all("poddisruptionbudgets")["orders"];
-    let ready = store.ready_pods(&budget["spec"]["selector"]["matchLabels"]);
-    ready.len() > usize::try_from(needed).unwrap()
+    ready_voters(around) > usize::try_from(needed).unwrap()
 }
 
 #[tokio::test]

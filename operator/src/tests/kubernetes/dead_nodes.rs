@@ -9,6 +9,16 @@ fn pod_uid(around: &Around, slot: u8) -> Value {
     around.api.store().all("pods")[&format!("orders-{slot}")]["metadata"]["uid"].clone()
 }
 
+/// Requests the replacement of the member with this ordinal, and returns its ID.
+pub(super) fn request_replacement(around: &Around, slot: u8) -> u64 {
+    let members = around.group().members.clone();
+    let (id, _) = members.iter().find(|(_, it)| it.0 == slot).unwrap();
+
+    let request = json!({"quorate.dev/replace-member": format!("ordinal={slot},id={id:016x}")});
+    edit(around, &json!({"metadata": {"annotations": request}}));
+    *id
+}
+
 /// Creates three members, and cuts the power of the last one's node.
 async fn with_a_dead_node(around: &Around) -> Operator<'_> {
     let operator = serving(around, 3).await;
@@ -21,16 +31,13 @@ async fn with_a_dead_node(around: &Around) -> Operator<'_> {
 async fn member_on_a_dead_node_is_replaced_on_request() {
     let around = Around::new().await;
     let mut operator = with_a_dead_node(&around).await;
-    let members = around.group().members.clone();
-    let (old, _) = members.iter().find(|(_, (slot, _))| *slot == 2).unwrap();
 
-    let request = json!({"quorate.dev/replace-member": format!("ordinal=2,id={old:016x}")});
-    edit(&around, &json!({"metadata": {"annotations": request}}));
+    let old = request_replacement(&around, 2);
     operator.converged().await;
 
     let voters = around.group().voters();
     assert_eq!(voters.len(), 3);
-    assert!(!voters.contains(old));
+    assert!(!voters.contains(&old));
     assert_eq!(condition(&around, "Ready").0, "True");
 }
 

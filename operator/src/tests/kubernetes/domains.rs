@@ -94,3 +94,35 @@ async fn adopted_members_get_certificates_for_their_urls_without_a_quorum() {
 
     assert!(leaf(&around, "orders-peer-tls").covers(MEMBER));
 }
+
+#[tokio::test]
+async fn removed_extra_name_is_not_kept_as_a_domain() {
+    let around = created_with(None).await;
+    let mut operator = Operator::new(&around);
+
+    for extra in [vec!["*.orders-peers.data.svc.example.org"], Vec::new()] {
+        edit(
+            &around,
+            &json!({"spec": {"tls": {"client": {"extraNames": extra}}}}),
+        );
+        operator.passes(10).await;
+        let is_covered = leaf(&around, "orders-client-tls").covers(MEMBER);
+        assert_eq!(is_covered, !extra.is_empty());
+    }
+}
+
+#[tokio::test]
+async fn unreadable_secrets_do_not_drop_a_domain_from_a_certificate() {
+    let around = created_with(None).await;
+    Operator::with_domain(&around, DOMAIN).converged().await;
+    let client = json!({"mode": "CertManager", "issuerRef": {"name": "corporate"}});
+    edit(&around, &json!({"spec": {"tls": {"client": client}}}));
+
+    let mut operator = Operator::new(&around);
+    for blind in [None, Some("secrets")] {
+        around.api.store().blind = blind;
+        operator.passes(3).await;
+        let certificate = &around.api.store().all("certificates")["orders-client"];
+        assert!(certificate.to_string().contains(SERVICE), "{blind:?}");
+    }
+}

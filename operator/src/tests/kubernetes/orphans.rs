@@ -23,7 +23,7 @@ fn uids(around: &Around) -> BTreeMap<String, Value> {
 }
 
 /// Marks the KvCluster as the API server does for `--cascade=orphan`.
-fn delete_alone(around: &Around) {
+pub(super) fn delete_alone(around: &Around) {
     let mut store = around.api.store();
     let path = format!("{}/orders", collection("kvclusters"));
     let mut cluster = store.objects[&path].clone();

@@ -43,6 +43,9 @@ use super::names::Names;
 
 pub(super) use crate::arguments::tls::{BUNDLE, KEY, LEAF};
 
+/// The domain of nearly every Kubernetes cluster, which clients can always use.
+const USUAL_DOMAIN: &str = "cluster.local";
+
 pub(super) fn mode(spec: &TlsSpec, of: Use) -> TlsMode {
     match of {
         Use::Peer => spec.peer.mode,
@@ -74,11 +77,13 @@ pub(super) fn cluster_names(names: &Names) -> ClusterNames {
 
 /// Returns the DNS names and IP addresses in the certificate of a holder.
 pub(super) fn certified_names(names: &Names, spec: &TlsSpec, holder: Holder) -> Vec<String> {
+    let mut domains = names.certified_domains.clone();
+    if holder == Holder::ClientPort {
+        domains.insert(USUAL_DOMAIN.to_owned());
+    }
+
     let mut all = Vec::new();
-    for domain in [None]
-        .into_iter()
-        .chain(names.certified_domains.iter().map(Some))
-    {
+    for domain in [None].into_iter().chain(domains.iter().map(Some)) {
         let in_domain = ClusterNames {
             domain: domain.cloned(),
             ..cluster_names(names)
@@ -93,7 +98,7 @@ pub(super) fn certified_names(names: &Names, spec: &TlsSpec, holder: Holder) -> 
         };
         all.push(names.client());
         all.extend(spec.client.extra_names.iter().map(canonical));
-        all.extend(pool::service_wildcards(names, spec));
+        all.extend(pool::service_wildcards(names, spec, &domains));
     }
 
     let mut seen = BTreeSet::new();

@@ -4,7 +4,7 @@
 //! cluster rotates to it in the usual phases. A cluster that is due to rotate first replaces the
 //! shared CA, so the whole pool follows. The shared Secret has no owner and outlives the clusters.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -42,14 +42,17 @@ impl Shared {
 
 /// Returns the names that cover every Service of the namespace, if the client CA is shared. A new
 /// keyspace then needs no new certificate.
-pub(super) fn service_wildcards(names: &Names, spec: &TlsSpec) -> Vec<String> {
+pub(super) fn service_wildcards(
+    names: &Names,
+    spec: &TlsSpec,
+    domains: &BTreeSet<String>,
+) -> Vec<String> {
     if spec.client.authority_secret_name.is_none() {
         return Vec::new();
     }
 
     let short = format!("*.{}.svc", names.namespace);
-    let domains = names.certified_domains.iter();
-    let long = domains.map(|domain| format!("{short}.{domain}"));
+    let long = domains.iter().map(|domain| format!("{short}.{domain}"));
     long.chain([short.clone()]).collect()
 }
 

@@ -206,12 +206,13 @@ fn leaf(kept: &Managed, holder: Holder, around: &Around) -> Option<LeafFacts> {
     })
 }
 
-/// Returns the DNS names in all certificates that the members present.
+/// Returns the DNS names in one of the members' certificates. The operator's own peer certificate
+/// comes first, because it has no names from the user.
 pub(in super::super) fn dns_names(secrets: &Secrets) -> Vec<String> {
     let managed = secrets.managed.values().map(|it| it.leaf_secret.as_ref());
     let provided = secrets.provided.values().map(|it| it.secret.as_ref());
-    let leaves = managed.chain(provided).filter_map(parse);
-    leaves.flat_map(|leaf| leaf.dns_names).collect()
+    let leaf = managed.chain(provided).find_map(parse);
+    leaf.map(|leaf| leaf.dns_names).unwrap_or_default()
 }
 
 /// Parses the leaf certificate of a Secret. Returns `None` unless the private key matches it.
