@@ -5,8 +5,6 @@
 
 /// The memory reserved for code, fixed-size buffers, and the threads of a small member.
 const FIXED_BYTES: u64 = 32 << 20;
-/// The memory that an idle client connection uses.
-const CONNECTION_BYTES: usize = 20 << 10;
 /// The memory of each further server thread, with its buffers and its part of the blocking threads.
 const THREAD_BYTES: usize = 4 << 20;
 
@@ -36,7 +34,7 @@ pub struct Limits {
     pub unsent_bytes: usize,
     /// The budget for streams, watchers and their queued events.
     pub watching_bytes: usize,
-    /// The number of client connections.
+    /// The number of client connections that need no borrowed memory.
     pub connections: usize,
     /// The member exits when its disk has not completed a write for this long. 0 means never.
     pub disk_timeout_ms: u64,
@@ -47,6 +45,8 @@ impl Limits {
     pub const MEMORY_BYTES_MIN: u64 = 128 << 20;
     /// The memory of an open request, without its body.
     pub const REQUEST_BYTES: usize = 4 << 10;
+    /// The memory that an idle client connection uses.
+    pub const CONNECTION_BYTES: usize = 20 << 10;
     /// The default of [`Limits::disk_timeout_ms`]. Cloud disks stall for up to a minute.
     pub const DISK_TIMEOUT_MS: u64 = 60_000;
 
@@ -71,7 +71,7 @@ impl Limits {
             request_bytes: take(2, 128, 1) + take(1, 128, 1),
             unsent_bytes: take(3, 256, 1),
             watching_bytes: take(3, 512, 1),
-            connections: take(4, 400, 1) / CONNECTION_BYTES,
+            connections: take(4, 400, 1) / Self::CONNECTION_BYTES,
             segment_bytes: (memory_bytes / 16).min(64 << 20),
             disk_timeout_ms: Self::DISK_TIMEOUT_MS,
             memory_bytes,

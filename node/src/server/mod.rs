@@ -29,7 +29,7 @@ mod pieces;
 mod tests;
 
 use crate::client_host::Host;
-use crate::service::{Open, Pressure, Service};
+use crate::service::{Open, Service};
 use conn::connection::{self, Connection, Surface};
 use conn::connection_limit::{ConnectionLimit, Permit};
 pub use conn::listeners::ServeError;
@@ -69,6 +69,10 @@ const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 /// The TCP user timeout. A client that accepts no data for this long is disconnected.
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// The output that may wait in the kernel, besides what is on its way. The rest stays in this
+/// process, where the budgets count it.
+const UNSENT_BYTES_MAX: u32 = 64 << 10;
+
 pub struct Running {
     /// The bound client addresses, with port 0 replaced by the assigned port.
     pub client_addrs: Vec<SocketAddr>,
@@ -106,7 +110,7 @@ pub fn serve(
     let threads = service.limits().threads;
     // A connection that passes through to etcd has two file descriptors.
     let descriptors = 1 + usize::from(service.switcher().is_some());
-    let connections_max = (config.connections_max / descriptors).min(service.limits().connections);
+    let connections_max = config.connections_max / descriptors;
     let evictions = service.metrics().server.evicted_connections.clone();
     let permits = ConnectionLimit::new(connections_max, evictions, shutdown.clone());
     let context = Arc::new(Context::new(config, service, tls, shutdown.clone()));
@@ -248,11 +252,11 @@ impl Worker {
     }
 }
 
-/// Closes connections of heavy clients whenever the process is about to exceed its memory limit.
+/// Closes connections whenever the process is about to exceed its memory limit.
 async fn shed(context: Arc<Context>, permits: Arc<ConnectionLimit>) {
     loop {
         context.service.memory_is_critical().await;
-        permits.shed();
+        permits.shed(context.service.connections_max());
     }
 }
 
@@ -296,8 +300,8 @@ async fn accept(
             Either::Left(tcp) => tcp.peer_addr().ok().map(|address| address.ip()),
             Either::Right(_) => None,
         };
-        let is_memory_short = context.service.pressure() >= Pressure::Short;
-        let Some(permit) = permits.take(address, is_memory_short).await else {
+        let fitting = context.service.connections_max();
+        let Some(permit) = permits.take(address, fitting).await else {
             context.metrics.server.refused_connections.inc();
             continue;
         };
@@ -344,6 +348,7 @@ fn prepared(stream: TcpStream) -> io::Result<std::net::TcpStream> {
     let socket = SockRef::from(&stream);
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE))?;
     quorate_base::env::real::set_user_timeout(&socket, TCP_USER_TIMEOUT)?;
+    quorate_base::env::real::limit_unsent(&socket, UNSENT_BYTES_MAX)?;
     stream.into_std()
 }
 

@@ -20,9 +20,10 @@ use tokio::sync::Notify;
 const STREAM_BYTES: usize = 18 << 10;
 /// The most concurrent TLS handshakes on all ports. Each uses some tens of kilobytes.
 const HANDSHAKES_MAX: usize = 1024;
-/// Requests, bodies and streams may each borrow the state's unused memory divided by this number.
-const BORROWED_PARTS: u64 = 4;
-/// Borrowing enlarges a budget at most fourfold, and not beyond this size.
+/// Requests and bodies may borrow at most this many times their own budgets. Unlike streams and
+/// connections, they can wait.
+const BORROWED_MULTIPLE: usize = 3;
+/// Borrowing does not enlarge a budget beyond this size.
 const ENLARGED_BYTES_MAX: usize = 256 << 20;
 /// A connection has plenty of room if its share can grow by the budget divided by this number.
 const PLENTY_PARTS: usize = 4;
@@ -48,6 +49,8 @@ pub(super) struct Admission {
     /// The measured memory of the process, or 0 if it is not measured.
     resident_bytes: AtomicU64,
     critical: Notify,
+    /// The number of connections that the memory has room for.
+    connections_max: AtomicUsize,
 }
 
 /// A connection's shares of the budgets for its calls.
@@ -95,7 +98,7 @@ pub(crate) enum Pressure {
     None,
     /// The budgets for memory and the connection limit shrink.
     Short,
-    /// In addition, the state must not grow, and the heaviest client loses connections.
+    /// In addition, the state must not grow, and connections are closed.
     Critical,
 }
 
@@ -145,6 +148,7 @@ impl Admission {
             call_bytes: AtomicUsize::new(0),
             resident_bytes: AtomicU64::new(0),
             critical: Notify::new(),
+            connections_max: AtomicUsize::new(config.limits.connections),
         }
     }
 
@@ -278,24 +282,53 @@ impl Service {
         if self.pressure() == Pressure::Critical {
             admission.critical.notify_waiters();
         }
-        let lent = (self.unused_state_bytes() / BORROWED_PARTS) as usize;
+
+        // Each may borrow half of what the others have left.
+        let spare_bytes = self.spare_bytes() as usize;
+        let loan =
+            |held: usize, own: usize| spare_bytes.saturating_add(held.saturating_sub(own)) / 2;
+
         let budgets = [
-            (&admission.requests, lent),
-            (&admission.received, lent),
+            (&admission.requests, BORROWED_MULTIPLE),
+            (&admission.received, BORROWED_MULTIPLE),
             (&admission.unsent, 0),
-            (&admission.watching, lent),
+            (&admission.watching, usize::MAX),
             (&admission.events, 0),
         ];
-        for ((budget, lent), own) in budgets.into_iter().zip(memory_budgets(self.limits())) {
+        for ((budget, multiple), own) in budgets.into_iter().zip(memory_budgets(self.limits())) {
             // As the state grows, a client that has borrowed must not leave others with nothing.
             let kept = budget.limit().min(budget.held() + own / 8);
-            let enlarged = (own + lent.min(3 * own)).min(ENLARGED_BYTES_MAX);
+            let lent = loan(budget.held(), own).min(own.saturating_mul(multiple));
+            let enlarged = (own + lent).min(ENLARGED_BYTES_MAX);
             budget.set_strict(is_short);
             budget.set_limit(match is_short {
                 true => own / SHORT_PARTS,
                 false => own.max(enlarged).max(kept),
             });
         }
+
+        let (held, own) = self.connection_bytes();
+        let bytes = match is_short {
+            true => own / SHORT_PARTS,
+            false => own + loan(held, own),
+        };
+        let connections = bytes / Limits::CONNECTION_BYTES;
+        (admission.connections_max).store(connections, Ordering::Relaxed);
+    }
+
+    /// Returns the number of client connections that the memory has room for now.
+    pub(crate) fn connections_max(&self) -> usize {
+        self.admission.connections_max.load(Ordering::Relaxed)
+    }
+
+    /// Returns the memory of the open connections, and their own budget.
+    fn connection_bytes(&self) -> (usize, usize) {
+        let open = usize::try_from(self.metrics.server.connections.get()).unwrap_or(0);
+        let own = self.limits().connections;
+        (
+            open * Limits::CONNECTION_BYTES,
+            own * Limits::CONNECTION_BYTES,
+        )
     }
 
     /// Returns the part of the state's budget that the state does not use.
@@ -310,7 +343,9 @@ impl Service {
     /// Returns the part of the state's budget that is neither used nor borrowed.
     pub(super) fn spare_bytes(&self) -> u64 {
         let [requests, received, _, watching, _] = memory_budgets(self.limits());
-        let borrowed = self.admission.requests.held().saturating_sub(requests)
+        let (connections, own) = self.connection_bytes();
+        let borrowed = connections.saturating_sub(own)
+            + self.admission.requests.held().saturating_sub(requests)
             + self.admission.received.held().saturating_sub(received)
             + self.admission.watching.held().saturating_sub(watching);
         self.unused_state_bytes().saturating_sub(borrowed as u64)

@@ -32,9 +32,12 @@ func member(number int) string {
 	return all[number%len(all)]
 }
 
+func floodDialer() *net.Dialer {
+	return &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
+}
+
 func dialAsFlood(ctx context.Context, address string) (net.Conn, error) {
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
-	connection, err := dialer.DialContext(ctx, "tcp", address)
+	connection, err := floodDialer().DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}

@@ -37,6 +37,8 @@ var floods = map[string]floodKind{
 	"connections":        {start: (*flood).leakConnections},
 	"watch-streams":      {start: (*flood).leakWatchStreams, isFinite: true},
 	"keep-alive-streams": {start: (*flood).leakKeepAliveStreams, isFinite: true},
+	"stalled-watchers":   {start: (*flood).stallWatchers, isFinite: true},
+	"stalled-gateway":    {start: (*flood).stallGatewayWatchers, isFinite: true},
 	"canceled-bursts":    {start: (*flood).canceledBursts, isFinite: true},
 }
 

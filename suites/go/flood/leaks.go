@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// leakedConnections exceeds the connection limit of a member with 256 MiB.
-	leakedConnections = 1200
+	// leakedConnections exceeds the connection limit of a member with 256 MiB, even if it is empty.
+	leakedConnections = 4000
 	concurrentDials   = 32
 	// reconnectPause is gRPC's first pause before it reconnects.
 	reconnectPause = time.Second

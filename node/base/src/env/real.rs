@@ -10,7 +10,7 @@ mod platform;
 
 pub use memory::{exact_memory_limit, machine_memory, memory_limit, resident_memory};
 pub use network::RealNetwork;
-pub use platform::set_user_timeout;
+pub use platform::{limit_unsent, set_user_timeout};
 
 use super::{Clock, Disk, File, OpenMode, Rng, Space};
 use rustix::fs::FlockOperation;

@@ -66,7 +66,7 @@ async fn accept(
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) => {
-                    if let Some(permit) = permits.take(None, false).await {
+                    if let Some(permit) = permits.take(None, CONNECTIONS_MAX).await {
                         pending.push(greet(context, stream, permit));
                     }
                 }

@@ -18,6 +18,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio_util::sync::CancellationToken;
 
 /// A buffer of at least this size is written without a copy, unless other output is waiting.
 const UNCOPIED_BYTES_MIN: usize = OWN_BYTES_MAX / 2;
@@ -34,7 +35,24 @@ pub struct ClientIo<S> {
     /// Whether the last write was a frame payload, so that more frames may follow immediately.
     expects_more: bool,
     sending: Transfer,
+    discard: Option<Discard<S>>,
     inner: S,
+}
+
+/// When and how to free the output that the kernel would keep after the socket is closed.
+struct Discard<S> {
+    abortion: CancellationToken,
+    of_socket: fn(&S),
+}
+
+impl<S> Drop for ClientIo<S> {
+    fn drop(&mut self) {
+        if let Some(discard) = &self.discard
+            && (discard.abortion.is_cancelled() || self.sending.is_evicted())
+        {
+            (discard.of_socket)(&self.inner);
+        }
+    }
 }
 
 impl<S> ClientIo<S> {
@@ -48,25 +66,31 @@ impl<S> ClientIo<S> {
             postpones_flushes: false,
             expects_more: false,
             sending,
+            discard: None,
             inner,
         }
     }
 
+    /// Calls `of_socket` before the socket is closed, if that happens to free memory.
+    pub fn discarding(mut self, abortion: CancellationToken, of_socket: fn(&S)) -> Self {
+        self.discard = Some(Discard {
+            abortion,
+            of_socket,
+        });
+        self
+    }
+
     /// Reads only as much as `inflow` allows. Its owner must poll again when it allows more.
-    pub fn paced_by(self, inflow: &Arc<Inflow>) -> Self {
-        Self {
-            inflow: Some(Arc::clone(inflow)),
-            ..self
-        }
+    pub fn paced_by(mut self, inflow: &Arc<Inflow>) -> Self {
+        self.inflow = Some(Arc::clone(inflow));
+        self
     }
 
     /// Defers the flush after a frame payload to the task's next poll, so that frames share a
     /// write. The HTTP driver must flush on every poll, as the HTTP/2 driver does.
-    pub fn postponing_flushes(self) -> Self {
-        Self {
-            postpones_flushes: true,
-            ..self
-        }
+    pub fn postponing_flushes(mut self) -> Self {
+        self.postpones_flushes = true;
+        self
     }
 }
 

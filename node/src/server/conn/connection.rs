@@ -1,18 +1,19 @@
 //! Serves one client connection: detects its HTTP version and drives all its requests.
 //!
-//! May assume: the stream is connected and, with TLS, already decrypted. Any byte stream works.
+//! May assume: the stream is connected and, with TLS, already decrypted.
 //!
 //! Must not know: what a request means.
 
-use super::authority::Authorities;
-use super::bdp::LazyPongs;
 use super::client_io::ClientIo;
 use super::connection_limit::Permit;
+use super::frames::Frames;
 use super::hold::{hold, must_move};
 use super::http2;
 use super::inflow::Inflow;
 use super::receive::{Pieces, RequestBody, discard, receive};
-use super::windows::{Announcing, Windows};
+use super::secure::{self, Accepted};
+use super::socket::ClientSocket;
+use super::windows::{FullWindow, Windows};
 use crate::server::context::Context;
 use crate::server::grpc;
 use crate::server::grpc::frame::{send, send_patiently, while_open};
@@ -28,7 +29,7 @@ use futures_util::FutureExt;
 use futures_util::stream::StreamExt;
 use h2::server::SendResponse;
 use h2::{Reason, RecvStream, SendStream};
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header, request};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, header, request};
 use http_body::{Body, Frame};
 use http_body_util::{Either, Full, StreamBody};
 use hyper::body::Incoming;
@@ -153,8 +154,9 @@ impl Connection {
     }
 
     /// Lets the client send a body of any length, whose messages are charged as they are read.
-    pub fn open_window(&self, body: &RecvStream) {
-        self.windows.open(body, usize::MAX);
+    #[must_use]
+    pub fn open_window(&self, body: &RecvStream) -> Option<FullWindow> {
+        self.windows.admit(body, usize::MAX)
     }
 
     pub fn unfinished(&self) -> Unfinished<'_> {
@@ -172,10 +174,7 @@ impl Drop for Unfinished<'_> {
 }
 
 /// Serves a connection until it closes. Unless it is aborted, started requests are finished.
-pub async fn serve<S>(connection: Connection, mut io: S, permit: Permit)
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
+pub async fn serve(connection: Connection, mut io: Accepted<ClientSocket>, permit: Permit) {
     let _open = Open::new(connection.context.metrics.server.connections.clone());
     permit.set_client(&connection.client);
     // A client that disconnects or stays silent is dropped without a response.
@@ -189,6 +188,7 @@ where
     if let Some(Ok((protocol, read))) = permit.closing().run_until_cancelled(opened).await {
         let must_move = must_move(&connection.context, connection.client.quorum_use());
         let io = ClientIo::new(read, io, Transfer::new(&connection.client.unsent));
+        let io = io.discarding(permit.abortion().clone(), secure::discard_unsent);
         let served = async {
             match protocol {
                 Protocol::Http1 => {
@@ -203,20 +203,19 @@ where
                 }
                 Protocol::Http2 => {
                     let io = io.postponing_flushes().paced_by(&connection.inflow);
-                    let io = LazyPongs::new(Authorities::new(io));
-                    let io = Announcing::new(io, &connection.windows);
+                    let io = Frames::new(io, &connection.windows);
                     http2::serve(&connection, io, &permit).await;
                 }
             }
         };
         let dismissed = async {
             tokio::select! {
-                () = permit.aborted() => return,
+                () = permit.abortion().cancelled() => return,
                 _ = connection.client.dismissed() => {}
                 () = must_move => {}
             }
             permit.closing().cancel();
-            permit.aborted().await;
+            permit.abortion().cancelled().await;
         };
         tokio::select! {
             biased;
@@ -262,6 +261,7 @@ pub(super) async fn exchange(
         return grpc::serve(connection, head, body, respond).await;
     }
     let body = Either::Right(RequestBody::new(body));
+    let has_no_body = head.method == Method::HEAD;
     let answer = Box::pin(plain(connection, &head, body));
     let (head, payload) = tokio::select! {
         biased;
@@ -269,10 +269,10 @@ pub(super) async fn exchange(
         _ = poll_fn(|task| respond.poll_reset(task)) => return,
     };
     // Sending the headers fails only if the client has disconnected or reset the stream.
-    let Ok(mut stream) = respond.send_response(Response::from_parts(head, ()), false) else {
-        return;
-    };
-    let _ = send_payload(&mut stream, &connection.client.unsent, payload).await;
+    let sent = respond.send_response(Response::from_parts(head, ()), has_no_body);
+    if let (Ok(mut stream), false) = (sent, has_no_body) {
+        let _ = send_payload(&mut stream, &connection.client.unsent, payload).await;
+    }
 }
 
 async fn send_payload(

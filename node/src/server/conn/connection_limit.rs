@@ -28,13 +28,11 @@ pub const CONNECTIONS_MAX: usize = 20_000;
 /// monitor ports, and the threads.
 const DESCRIPTORS_RESERVED: u64 = 1024;
 
-/// Unused connections are evicted in batches of the limit divided by this number, so that a burst
-/// of new connections does not need one search each.
+/// To free memory, connections are evicted in batches of their count divided by this number.
 const EVICTION_DIVISOR: usize = 32;
 
 /// A client is heavy if it has more than the limit divided by this number. As many of the newest
-/// connections are spared, so that they have time to log in. It is also the limit while memory is
-/// short.
+/// connections are spared, so that they have time to log in.
 const PARTS: usize = 4;
 
 /// An evicted client reconnects at once, which evicts the next connection. That may happen once per
@@ -179,13 +177,9 @@ impl ConnectionLimit {
     }
 
     /// Returns a permit for a new connection, evicting another one if necessary. Returns `None` if
-    /// none can be evicted, or if none closes in time.
-    pub async fn take(
-        self: &Arc<Self>,
-        address: Option<IpAddr>,
-        is_memory_short: bool,
-    ) -> Option<Permit> {
-        let limit = self.permits_max / if is_memory_short { PARTS } else { 1 };
+    /// none can be evicted, or if none closes in time. The memory has room for `fitting` of them.
+    pub async fn take(self: &Arc<Self>, address: Option<IpAddr>, fitting: usize) -> Option<Permit> {
+        let limit = self.permits_max.min(fitting);
         let is_full = self.permits_max - self.free.available_permits() >= limit;
         if is_full && !self.make_room(address, limit, Instant::now()) {
             return None;
@@ -211,10 +205,12 @@ impl ConnectionLimit {
         })
     }
 
-    /// Evicts a few connections of heavy clients, to free memory.
-    pub fn shed(&self) {
-        for (rank, occupant) in self.first_to_go(self.permits_max / PARTS) {
-            if rank < Rank::Idle(0) {
+    /// Evicts a few connections to free memory. Down to `fitting`, those of any client can go.
+    pub fn shed(&self, fitting: usize) {
+        let open = self.taken.lock().len();
+        let batch = open / EVICTION_DIVISOR + 1;
+        for (rank, occupant) in self.first_to_go(self.permits_max.min(fitting), batch) {
+            if rank < Rank::Idle(0) || open > fitting {
                 self.evict(&occupant);
             }
         }
@@ -227,20 +223,10 @@ impl ConnectionLimit {
         if self.replacements.lock().still_rejects(address, now) {
             return false;
         }
-        let ranked = self.first_to_go(limit);
-        match ranked.first() {
-            None => return false,
-            Some((Rank::Unused(_), _)) => {
-                let unused = ranked
-                    .iter()
-                    .filter(|(rank, _)| matches!(rank, Rank::Unused(_)));
-                unused.for_each(|(_, occupant)| self.evict(occupant));
-            }
-            Some((Rank::Idle(_) | Rank::New(_), occupant)) => self.evict(occupant),
-            Some((_, occupant)) if self.may_replace(address, occupant, now) => self.evict(occupant),
-            Some(_) => return false,
-        }
-        true
+
+        let first = self.first_to_go(limit, 1).pop();
+        let evicted = first.filter(|(_, occupant)| self.may_replace(address, occupant, now));
+        evicted.map(|(_, occupant)| self.evict(&occupant)).is_some()
     }
 
     /// Applies the rate of replacements, unless the new connection has the better claim.
@@ -261,15 +247,14 @@ impl ConnectionLimit {
         self.replacements.lock().admit(address, now)
     }
 
-    /// Returns one batch of connections in the order of eviction.
-    fn first_to_go(&self, limit: usize) -> Vec<(Rank, Arc<Occupant>)> {
+    /// Returns `count` connections in the order of eviction.
+    fn first_to_go(&self, limit: usize, count: usize) -> Vec<(Rank, Arc<Occupant>)> {
         let taken = self.taken.lock();
         let now = self.admissions.load(Ordering::Relaxed);
         let ranked = taken
             .iter()
             .filter_map(|(number, occupant)| Some((occupant.rank(*number, now, limit)?, *number)));
         let mut ranked = Vec::from_iter(ranked);
-        let count = limit / EVICTION_DIVISOR + 1;
         if ranked.len() > count {
             ranked.select_nth_unstable(count);
             ranked.truncate(count);
@@ -338,9 +323,10 @@ impl Permit {
         }
     }
 
-    /// Waits until the connection must close without finishing its requests.
-    pub async fn aborted(&self) {
-        self.occupant.aborted.cancelled().await;
+    /// Returns the token that is canceled when the connection must close without finishing its
+    /// requests.
+    pub fn abortion(&self) -> &CancellationToken {
+        &self.occupant.aborted
     }
 
     pub fn set_client(&self, client: &Client) {
@@ -408,7 +394,7 @@ mod tests {
         let permits = limit(8);
         let mut open = Vec::new();
         for _ in 0..8 {
-            open.push(permits.take(None, false).await.unwrap());
+            open.push(permits.take(None, 8).await.unwrap());
         }
         // Connections 3 and 7 send no request. Connection 7 is spared because it has just arrived.
         for at in [0, 1, 2, 4, 5, 6] {
@@ -418,9 +404,41 @@ mod tests {
         assert_eq!(leaving(&permits, &open), [3]);
         assert!(open[3].closing().is_cancelled());
         drop(open.remove(3));
-        open.push(permits.take(None, false).await.unwrap());
+        open.push(permits.take(None, 8).await.unwrap());
         open[1].note_request();
         assert_eq!(leaving(&permits, &open), [2]);
+    }
+
+    #[tokio::test]
+    async fn unused_connections_are_replaced_at_the_same_rate_as_others() {
+        let permits = limit(8);
+        let now = Instant::now();
+        let fleet = Some([10, 0, 0, 1].into());
+        let mut open = Vec::new();
+        while permits.evictions.get() < 100 && (open.len() < 8 || permits.make_room(fleet, 8, now))
+        {
+            open.retain(|permit: &Permit| !permit.is_evicted());
+            open.push(permits.take(fleet, 8).await.unwrap());
+        }
+        assert_eq!(permits.evictions.get(), 51);
+    }
+
+    #[tokio::test]
+    async fn watchers_of_light_clients_are_shed_down_to_those_that_fit() {
+        let permits = limit(100);
+        let mut open = Vec::new();
+        for _ in 0..100 {
+            let permit = permits.take(None, 100).await.unwrap();
+            permit.note_request();
+            permit.set_waiting(true);
+            open.push(permit);
+        }
+
+        for _ in 0..100 {
+            permits.shed(20);
+            open.retain(|permit| !permit.abortion().is_cancelled());
+        }
+        assert_eq!(open.len(), 20);
     }
 
     #[tokio::test]
@@ -431,7 +449,7 @@ mod tests {
         let mut open = Vec::new();
         while open.len() < 8 || permits.make_room(leaker, 8, now) {
             open.retain(|permit: &Permit| !permit.is_evicted());
-            let permit = permits.take(leaker, false).await.unwrap();
+            let permit = permits.take(leaker, 8).await.unwrap();
             permit.note_request();
             permit.set_waiting(true);
             open.push(permit);

@@ -118,6 +118,7 @@ fn backlog(connection: &Connection) -> Backlog {
         is_sending: client.unsent.is_held(),
         may_renew_leases: client.shares.streams.is_held(),
         is_receiving: client.received.is_held(),
+        waiting_bytes: client.shares.held_back.held(),
         connections: client.shares.party.account().connections(),
         calls: client.shares.calls(),
         bodies: connection.unfinished.load(Ordering::Relaxed),

@@ -42,6 +42,26 @@ pub fn decode(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(text)
 }
 
+/// Encodes a text whose symbols all have short codes.
+#[cfg(test)]
+pub fn encode(text: &str) -> Vec<u8> {
+    let code_of = |symbol: u8| {
+        let mut first = 0;
+        for (length, symbols) in (BITS_MIN..).zip(SYMBOLS) {
+            if let Some(index) = symbols.iter().position(|it| *it == symbol) {
+                return format!("{:0length$b}", first + index);
+            }
+            first = 2 * (first + symbols.len());
+        }
+        panic!("{symbol} has a long code");
+    };
+
+    let bits = String::from_iter(text.bytes().map(code_of)) + "1111111";
+    let bytes = bits.as_bytes().chunks_exact(8);
+    let byte = |bits: &[u8]| bits.iter().fold(0, |byte, bit| byte << 1 | bit & 1);
+    bytes.map(byte).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -60,6 +80,7 @@ mod tests {
             ),
         ] {
             assert_eq!(decode(bytes).unwrap(), text.as_bytes());
+            assert_eq!(encode(text), bytes);
         }
         assert_eq!(decode(b"\xff\xf3"), None, "the code of ^ has 14 bits");
     }

@@ -4,6 +4,7 @@
 //! has no window for new streams, so a connection with too many requests is not read until some
 //! have finished.
 
+use super::windows::NARROW_BYTES_MAX;
 use crate::service::Headroom;
 use quorate_member::Limits;
 use std::pin::Pin;
@@ -58,6 +59,8 @@ pub struct Backlog {
     pub may_renew_leases: bool,
     /// Whether a large body has its memory, and may still be arriving.
     pub is_receiving: bool,
+    /// The data that has arrived for bodies that wait for their memory.
+    pub waiting_bytes: usize,
     /// The number of connections that this one's client has.
     pub connections: usize,
     pub calls: usize,
@@ -120,7 +123,10 @@ impl<'a> Pacer<'a> {
 
     /// Returns whether to stop reading. That helps only if requests can finish without more input.
     fn is_paused(&mut self, backlog: Backlog, task: &mut Context<'_>) -> bool {
-        let can_finish = backlog.calls > CALLS_MIN && !backlog.is_sending;
+        // A client can send whole requests before it learns that its windows are narrow.
+        let is_overrun = backlog.waiting_bytes > backlog.bodies * NARROW_BYTES_MAX;
+        let has_enough = backlog.calls > CALLS_MIN || (is_overrun && !backlog.is_receiving);
+        let can_finish = has_enough && !backlog.is_sending;
         backlog.headroom == Headroom::Little && can_finish && {
             let pause = self.pause.get_or_insert_with(|| Box::pin(sleep(PAUSE_MAX)));
             pause.as_mut().poll(task).is_pending()
@@ -137,6 +143,7 @@ mod tests {
         is_sending: false,
         may_renew_leases: false,
         is_receiving: false,
+        waiting_bytes: 0,
         connections: 1,
         calls: 100,
         bodies: 0,
@@ -191,6 +198,26 @@ mod tests {
                 ..CROWDED
             }
         ));
+    }
+
+    #[tokio::test]
+    async fn waiting_body_that_overruns_a_narrow_window_pauses_its_connection() {
+        let inflow = Inflow::new();
+        let pacer = &mut Pacer::new(&inflow, &Limits::default());
+        for (waiting_bytes, is_receiving, is_read) in [
+            (NARROW_BYTES_MAX, false, true),
+            (500_000, true, true),
+            (500_000, false, false),
+        ] {
+            let backlog = Backlog {
+                waiting_bytes,
+                is_receiving,
+                calls: 0,
+                bodies: 1,
+                ..CROWDED
+            };
+            assert_eq!(reads(pacer, backlog), is_read, "{waiting_bytes}");
+        }
     }
 
     #[tokio::test]

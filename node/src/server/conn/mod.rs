@@ -3,16 +3,16 @@
 //! `connection` detects the HTTP version and passes each request to `grpc` or `http`.
 
 pub mod admin_port;
-pub mod authority;
-mod bdp;
+mod authority;
 mod blocks;
 pub mod client_io;
 pub mod connection;
 pub mod connection_limit;
+pub mod frames;
 mod gather;
 pub mod hold;
 mod http2;
-mod huffman;
+pub mod huffman;
 mod incomplete;
 mod inflow;
 pub mod listeners;

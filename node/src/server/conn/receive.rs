@@ -9,6 +9,7 @@
 use super::blocks::Blocks;
 use super::connection::Connection;
 use super::incomplete::Incomplete;
+use super::windows::FullWindow;
 use crate::service::Status;
 use crate::service::budget::{Held, PACE_BYTES_PER_S, Share, Transfer};
 use bytes::{Bytes, BytesMut};
@@ -121,15 +122,14 @@ async fn reserve(
     } else {
         whole_max
     };
-    let arrived = connection.client.shares.held_back.nothing();
     let memory_bytes = Blocks::memory_for(size, size);
     let held = tokio::select! {
         biased;
         held = connection.client.received.wait(memory_bytes) => held.ok_or(Unreceived::NoRoom)?,
-        failure = hold_back(body, whole, arrived) => return Err(failure),
+        failure = hold_back(connection, body, whole) => return Err(failure),
     };
     if let Either::Right(body) = body {
-        connection.windows.open(&body.stream, size);
+        body.window = connection.windows.admit(&body.stream, size);
     }
     Ok(held)
 }
@@ -141,12 +141,15 @@ async fn next_piece(body: &mut Pieces) -> Result<Option<Bytes>, Unreceived> {
     Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
 }
 
-/// Receives the first window of a waiting body, which would otherwise use up the connection's
-/// window, and charges `held` for it. It returns only if the request fails. HTTP/1 is not read.
-async fn hold_back(body: &mut Pieces, whole: &mut Blocks, mut held: Held) -> Unreceived {
+/// Receives the part of a waiting body that the client may already send, which would otherwise use
+/// up the connection's window. It returns only if the request fails. HTTP/1 is not read.
+async fn hold_back(connection: &Connection, body: &mut Pieces, whole: &mut Blocks) -> Unreceived {
     if let Either::Left(_) = body {
         return std::future::pending().await;
     }
+    connection.windows.narrow();
+
+    let mut held = connection.client.shares.held_back.nothing();
     let mut arrived_bytes = whole.len;
     while held.grow(arrived_bytes) {
         match next_piece(body).await {
@@ -231,6 +234,7 @@ where
 
 pub struct RequestBody {
     pub stream: RecvStream,
+    pub window: Option<FullWindow>,
     /// The body's first chunk, if `at_once` has read it from the stream but not returned it.
     first: Option<Result<Bytes, h2::Error>>,
 }
@@ -239,6 +243,7 @@ impl RequestBody {
     pub fn new(stream: RecvStream) -> Self {
         Self {
             stream,
+            window: None,
             first: None,
         }
     }

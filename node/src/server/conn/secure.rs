@@ -7,7 +7,7 @@
 //!
 //! Must not know: what is served on the connection.
 
-use super::socket::Socket;
+use super::socket::{ClientSocket, Socket};
 use crate::client_host::Host;
 use crate::service::Service;
 use quorate_api::tls::reason::explain_io;
@@ -34,6 +34,19 @@ const PLAIN_ANSWER: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/pla
     This port speaks TLS only. Use https:// instead of http://";
 
 pub type Accepted<S = TcpStream> = Either<S, TlsStream<S>>;
+
+/// Makes closing the socket reset the connection. The kernel would otherwise keep the unsent output
+/// for minutes, and charge it to this process.
+pub fn discard_unsent(stream: &Accepted<ClientSocket>) {
+    let socket = match stream {
+        Either::Left(plain) => plain,
+        Either::Right(tls) => tls.get_ref().0,
+    };
+    if let Either::Left(tcp) = socket {
+        // This fails only if the connection has already ended.
+        let _ = socket2::SockRef::from(tcp).set_linger(Some(Duration::ZERO));
+    }
+}
 
 /// Returns the caller's address, and its identity from the client certificate, if there is one.
 pub fn caller(stream: &Accepted<impl Socket>) -> Caller {

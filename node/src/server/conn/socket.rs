@@ -1,14 +1,11 @@
 //! A client's TCP or Unix socket, and the file of a Unix socket.
 
-use bytes::Buf;
 use rustix::net::{RecvFlags, recv};
 use std::io;
 use std::net::SocketAddr;
 use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net;
 use std::path::{Path, PathBuf};
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, Interest};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_util::either::Either;
@@ -79,19 +76,4 @@ impl Drop for SocketFile {
         // If this fails, the next start removes the file.
         let _ = std::fs::remove_file(&self.0);
     }
-}
-
-/// Writes all of `bytes`, and advances them past what is written.
-pub fn poll_write_all(
-    stream: &mut (impl AsyncWrite + Unpin),
-    task: &mut Context<'_>,
-    bytes: &mut impl Buf,
-) -> Poll<io::Result<()>> {
-    while bytes.has_remaining() {
-        match ready!(Pin::new(&mut *stream).poll_write(task, bytes.chunk()))? {
-            0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-            len => bytes.advance(len),
-        }
-    }
-    Poll::Ready(Ok(()))
 }

@@ -1,144 +1,122 @@
-//! Gives each HTTP/2 stream a small receive window at first, and its full one once it is admitted.
+//! Keeps the requests that wait for memory at the client, while other streams continue.
 //!
-//! A large request that waits for memory then stays at the client, while other streams continue at
-//! full speed. h2 has only one window size for all streams, so it is configured with the full one.
-//! This module lowers that size in the SETTINGS frame, and later sends each stream the difference.
-//! h2 itself reopens a window only after a third of the full one has arrived.
+//! A connection starts with h2's own windows, which hold most requests whole. Some proxies need
+//! that. But a client sends all its requests at the same pace, so none of a large burst would be
+//! complete before all of it is in memory. Once a request has to wait, the connection therefore
+//! gets a *narrow* window for each stream, and each admitted stream gets the difference.
 //!
-//! May assume: the first write is our SETTINGS frame, and the driver flushes only between frames.
+//! h2 does not know about that, and reopens a window only after a third of the full one has
+//! arrived. Its own way to lower the windows would stall streams that are owed an update.
 
-use super::socket::poll_write_all;
+use super::frames::{self, SETTINGS, WINDOW_UPDATE};
 use h2::RecvStream;
 use parking_lot::Mutex;
 use quorate_member::Limits;
-use std::collections::VecDeque;
-use std::io;
-use std::pin::Pin;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll, ready};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The full receive windows of one stream and of one connection.
 pub const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 pub const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
-/// The range of a stream's first window. A larger request takes one more round trip.
-const FIRST_BYTES_MIN: usize = 16 << 10;
-const FIRST_BYTES_MAX: usize = 64 << 10;
-/// The first window is the budget for open requests divided by this number.
-const FIRST_PARTS: usize = 1536;
-
-const FRAME_HEADER_BYTES: usize = 9;
-/// The length, type and flags of a WINDOW_UPDATE frame.
-const WINDOW_UPDATE: [u8; 5] = [0, 0, 4, 8, 0];
-/// The identifier of the setting for a stream's window, and the size of any setting.
+/// The range of a narrow window. A larger request takes one more round trip.
+const NARROW_BYTES_MIN: usize = 16 << 10;
+pub const NARROW_BYTES_MAX: usize = 64 << 10;
+/// A narrow window is the budget for open requests divided by this number.
+const NARROW_PARTS: usize = 1536;
+/// The identifier of the setting for a stream's window.
 const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
-const SETTING_BYTES: usize = 6;
 
-/// The windows of one connection.
+/// The windows of one connection. They change only in the connection's task.
 pub struct Windows {
-    first_bytes: u32,
-    /// The streams whose full window is not announced yet.
-    opened: Mutex<Vec<u32>>,
+    narrow_bytes: u32,
+    state: Mutex<State>,
     needs_flush: AtomicBool,
+}
+
+#[derive(Default)]
+struct State {
+    is_narrow: bool,
+    /// The streams that need the full window.
+    admitted: BTreeSet<u32>,
+    unsent_frames: Vec<u8>,
+}
+
+/// Keeps the full window for a stream until it is dropped.
+#[must_use]
+pub struct FullWindow {
+    windows: Arc<Windows>,
+    stream: u32,
+}
+
+impl Drop for FullWindow {
+    fn drop(&mut self) {
+        self.windows.state.lock().admitted.remove(&self.stream);
+    }
 }
 
 impl Windows {
     pub fn new(limits: &Limits) -> Arc<Self> {
-        let first_bytes = limits.request_bytes / FIRST_PARTS;
+        let narrow_bytes = limits.request_bytes / NARROW_PARTS;
         Arc::new(Self {
-            first_bytes: first_bytes.clamp(FIRST_BYTES_MIN, FIRST_BYTES_MAX) as u32,
-            opened: Mutex::default(),
+            narrow_bytes: narrow_bytes.clamp(NARROW_BYTES_MIN, NARROW_BYTES_MAX) as u32,
+            state: Mutex::default(),
             needs_flush: AtomicBool::new(false),
         })
     }
 
-    /// Gives a stream its full window, if a body of `bytes` may not fit into the first one. It
-    /// must be called at most once for each stream, in the connection's task.
-    pub fn open(&self, stream: &RecvStream, bytes: usize) {
+    /// Gives a stream the full window, if a body of `bytes` may not fit into a narrow one. It must
+    /// be called at most once for each stream.
+    pub fn admit(self: &Arc<Self>, body: &RecvStream, bytes: usize) -> Option<FullWindow> {
         // Half of the window is left for padding.
-        if bytes > self.first_bytes as usize / 2 && !stream.is_end_stream() {
-            self.opened.lock().push(stream.stream_id().as_u32());
-            self.needs_flush.store(true, Ordering::Relaxed);
+        if bytes <= self.narrow_bytes as usize / 2 || body.is_end_stream() {
+            return None;
+        }
+
+        let stream = body.stream_id().as_u32();
+        let mut state = self.state.lock();
+        state.admitted.insert(stream);
+        if state.is_narrow {
+            self.widen(stream, &mut state.unsent_frames);
+        }
+
+        let windows = Arc::clone(self);
+        Some(FullWindow { windows, stream })
+    }
+
+    /// Narrows the windows of all streams that are not admitted, for the rest of the connection.
+    pub fn narrow(&self) {
+        let state = &mut *self.state.lock();
+        if std::mem::replace(&mut state.is_narrow, true) {
+            return;
+        }
+
+        let setting = [&INITIAL_WINDOW_SIZE[..], &self.narrow_bytes.to_be_bytes()].concat();
+        frames::encode(&mut state.unsent_frames, SETTINGS, 0, 0, &setting);
+        self.needs_flush.store(true, Ordering::Relaxed);
+        for stream in &state.admitted {
+            self.widen(*stream, &mut state.unsent_frames);
         }
     }
 
-    /// Returns whether a window was opened since the last call.
+    fn widen(&self, stream: u32, output: &mut Vec<u8>) {
+        let difference = STREAM_WINDOW_BYTES - self.narrow_bytes;
+        frames::encode(output, WINDOW_UPDATE, 0, stream, &difference.to_be_bytes());
+        self.needs_flush.store(true, Ordering::Relaxed);
+    }
+
+    pub fn is_narrow(&self) -> bool {
+        self.state.lock().is_narrow
+    }
+
+    /// Returns whether a window has changed since the last call.
     pub fn needs_flush(&self) -> bool {
         self.needs_flush.swap(false, Ordering::Relaxed)
     }
-}
 
-/// A byte stream that announces the [`Windows`] of its connection.
-pub struct Announcing<S> {
-    inner: S,
-    windows: Arc<Windows>,
-    has_settings: bool,
-    unwritten: VecDeque<u8>,
-}
-
-impl<S: AsyncWrite + Unpin> Announcing<S> {
-    pub fn new(inner: S, windows: &Arc<Windows>) -> Self {
-        Self {
-            inner,
-            windows: Arc::clone(windows),
-            has_settings: false,
-            unwritten: VecDeque::new(),
-        }
-    }
-
-    fn poll_unwritten(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        poll_write_all(&mut self.inner, task, &mut self.unwritten)
-    }
-}
-
-impl<S: AsyncRead + Unpin> AsyncRead for Announcing<S> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        task: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_read(task, buffer)
-    }
-}
-
-impl<S: AsyncWrite + Unpin> AsyncWrite for Announcing<S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        task: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        if !std::mem::replace(&mut self.has_settings, true) {
-            let mut frame = bytes.to_vec();
-            for setting in frame[FRAME_HEADER_BYTES..].chunks_exact_mut(SETTING_BYTES) {
-                let (identifier, value) = setting.split_at_mut(INITIAL_WINDOW_SIZE.len());
-                if identifier == INITIAL_WINDOW_SIZE {
-                    value.copy_from_slice(&self.windows.first_bytes.to_be_bytes());
-                }
-            }
-            self.unwritten = frame.into();
-            return Poll::Ready(Ok(bytes.len()));
-        }
-        ready!(self.poll_unwritten(task))?;
-        Pin::new(&mut self.inner).poll_write(task, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Self {
-            windows, unwritten, ..
-        } = &mut *self;
-        for stream in windows.opened.lock().drain(..) {
-            unwritten.extend(WINDOW_UPDATE);
-            unwritten.extend(stream.to_be_bytes());
-            unwritten.extend((STREAM_WINDOW_BYTES - windows.first_bytes).to_be_bytes());
-        }
-        ready!(self.poll_unwritten(task))?;
-        Pin::new(&mut self.inner).poll_flush(task)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        ready!(self.poll_unwritten(task))?;
-        Pin::new(&mut self.inner).poll_shutdown(task)
+    /// Returns the frames that announce the changes since the last call.
+    pub fn take_frames(&self) -> Vec<u8> {
+        std::mem::take(&mut self.state.lock().unsent_frames)
     }
 }
 
@@ -148,8 +126,10 @@ mod tests {
     use bytes::Bytes;
     use std::future::poll_fn;
 
+    const BODY_BYTES: usize = 200_000;
+
     #[tokio::test]
-    async fn stream_has_a_small_window_until_it_is_opened() {
+    async fn only_streams_that_are_not_admitted_get_the_narrow_window() {
         let windows = Windows::new(&Limits::of_memory(256 << 20));
         let (near, far) = tokio::io::duplex(1024);
         let (mut client, mut connection) = h2::client::handshake(near).await.unwrap();
@@ -158,21 +138,33 @@ mod tests {
         let server = h2::server::Builder::new()
             .initial_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .handshake::<_, Bytes>(Announcing::new(far, &windows));
+            .handshake::<_, Bytes>(frames::Frames::new(far, &windows));
         let mut server = server.await.unwrap();
-        let request = http::Request::post("http://x/").body(()).unwrap();
-        let (_response, mut body) = client.send_request(request, false).unwrap();
-        let (request, _respond) = server.accept().await.unwrap().unwrap();
+
+        let mut sent = Vec::new();
+        let mut received = Vec::new();
+        for _ in 0..2 {
+            let request = http::Request::post("http://x/").body(()).unwrap();
+            sent.push(client.send_request(request, false).unwrap());
+            received.push(server.accept().await.unwrap().unwrap());
+        }
         tokio::spawn(poll_fn(move |task| server.poll_closed(task)));
-        let mut capacity = async || {
+        let mut capacities = async || {
+            for (_, body) in &mut sent {
+                body.reserve_capacity(BODY_BYTES);
+            }
             for _ in 0..2 {
                 pings.ping(h2::Ping::opaque()).await.unwrap();
             }
-            body.reserve_capacity(200_000);
-            body.capacity()
+            [0, 1].map(|at| sent[at].1.capacity())
         };
-        assert_eq!(capacity().await, FIRST_BYTES_MIN);
-        windows.open(request.body(), 200_000);
-        assert_eq!(capacity().await, 200_000);
+        let admit = |at: usize| windows.admit(received[at].0.body(), BODY_BYTES);
+
+        let _first = admit(0);
+        assert_eq!(capacities().await, [BODY_BYTES, BODY_BYTES]);
+        windows.narrow();
+        assert_eq!(capacities().await, [BODY_BYTES, NARROW_BYTES_MIN]);
+        let _second = admit(1);
+        assert_eq!(capacities().await, [BODY_BYTES, BODY_BYTES]);
     }
 }

@@ -266,7 +266,7 @@ async fn streamed(
         let requests = stream::iter([Ok(request)]).boxed();
         return respond_to(connection, method, headers, requests, respond).await;
     }
-    connection.open_window(&body);
+    let _window = connection.open_window(&body);
     let (pieces, receive) = read_ahead(body);
     let requests = read_messages(connection, &headers, pieces).boxed();
     tokio::select! {

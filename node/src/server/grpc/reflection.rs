@@ -64,7 +64,7 @@ pub async fn serve(
             return status.code;
         }
     };
-    connection.open_window(&body);
+    let _window = connection.open_window(&body);
     let request = http::Request::from_parts(head, RequestBody::new(body));
     let Ok(response) = routes.oneshot(request).await;
     let (head, mut body) = response.into_parts();

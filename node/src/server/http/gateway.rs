@@ -133,10 +133,10 @@ async fn streamed(
     connection: &Connection,
     method: &Method,
     head: &request::Parts,
-    body: Pieces,
+    mut body: Pieces,
 ) -> Result<Payload, Status> {
-    if let Pieces::Right(body) = &body {
-        connection.open_window(&body.stream);
+    if let Pieces::Right(body) = &mut body {
+        body.window = connection.open_window(&body.stream);
     }
     let metadata = metadata(&head.headers);
     let pieces = body.into_data_stream();

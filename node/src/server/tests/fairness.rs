@@ -169,10 +169,33 @@ async fn measured_memory_limits_streams_and_then_writes() {
     };
     let normal = admitted(100).await;
     assert!(normal.0 > 1000 && normal.1.is_none(), "{normal:?}");
-    assert_eq!(admitted(220).await, (normal.0 / 16, None));
+    assert_eq!(admitted(220).await, (64, None));
     assert_eq!(admitted(245).await.1, Some(errors::NO_SPACE));
     assert_eq!(metric_of(&service, "quorate_memory_pressure"), 2);
     assert_eq!(admitted(100).await, normal);
+}
+
+#[test]
+fn ten_thousand_watchers_fit_into_the_unused_memory_of_one_gibibyte() {
+    let solo = Solo::joined();
+    let service = service(&solo, None, |config| {
+        config.limits = Limits::of_memory(1024 * MIB);
+    });
+    let connections = &service.metrics().server.connections;
+
+    let mut watchers = Vec::new();
+    for number in 0..10_000 {
+        if number % 1000 == 0 {
+            service.follow_memory(0);
+        }
+        assert!(number < service.connections_max());
+        connections.inc();
+        let client = connect(&service, "fleet");
+        watchers.push((client.admit_stream(true).unwrap(), client));
+    }
+
+    service.follow_memory(900 * MIB);
+    assert_eq!(service.connections_max(), 819);
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 mod compaction;
 mod fairness;
 mod grpc;
+mod headers;
 mod http;
 mod limits;
 mod moves;

@@ -26,6 +26,7 @@ use queue::Blocks;
 use quorate_base::env::{Clock, within};
 use rule::Usage;
 use stalls::Stalls;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -34,7 +35,7 @@ use waiting::Waiting;
 /// A response up to this size is not counted against the budget, and is always allowed.
 pub(crate) const SMALL_BYTES: usize = 4 << 10;
 
-/// How long a reservation waits before it fails.
+/// How long a reservation waits before it fails. A write fails only if its queue stands still.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(10);
 /// The bytes that a connection may always hold, unless the budget itself is tiny.
 const ALLOWANCE_BYTES: usize = 32 << 10;
@@ -70,6 +71,10 @@ impl Resource {
 
     const fn has_sizes(self) -> bool {
         !matches!(self, Self::Threads | Self::Hashing | Self::Handshakes)
+    }
+
+    const fn is_for_writes(self) -> bool {
+        matches!(self, Self::Received | Self::Writes | Self::Copies)
     }
 
     const fn has_allowance(self) -> bool {
@@ -162,7 +167,7 @@ impl Share {
         })
     }
 
-    fn held(&self) -> usize {
+    pub(crate) fn held(&self) -> usize {
         self.held.load(Ordering::SeqCst)
     }
 
@@ -291,8 +296,15 @@ impl Held {
         let queued = async move {
             let budget = Arc::clone(&self.share.budget);
             let cost = amount.min(u32::MAX as usize) as u64;
-            let granted = budget.enqueue(self, amount, cost);
-            within(&*budget.clock, ROOM_TIMEOUT, granted).await
+            let mut granted = pin!(budget.enqueue(self, amount, cost));
+            loop {
+                let before = budget.waiting.grants();
+                let held = within(&*budget.clock, ROOM_TIMEOUT, granted.as_mut()).await;
+                let has_moved = budget.waiting.grants() != before;
+                if held.is_some() || !(has_moved && budget.resource.is_for_writes()) {
+                    return held;
+                }
+            }
         };
         Box::pin(queued).await
     }

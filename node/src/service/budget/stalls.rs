@@ -104,6 +104,13 @@ impl Transfer {
         Poll::Pending
     }
 
+    /// Returns whether the present wait has ended with an eviction.
+    pub(crate) fn is_evicted(&self) -> bool {
+        let stalls = &self.share.budget.stalls;
+        let is_gone = |key: Key| !stalls.0.lock().waiting.contains_key(&key);
+        self.key.is_some_and(is_gone)
+    }
+
     /// Ends the wait for the client, and reduces the accumulated delay by the `bytes` transferred.
     pub(crate) fn moved(&mut self, bytes: usize) {
         let budget = &self.share.budget;

@@ -196,3 +196,42 @@ async fn later_memory_reservations_do_not_starve_the_first_waiter() {
     let _large = waiting.await.unwrap();
     assert!(Share::for_test(&budget).hold(50).is_some());
 }
+
+/// A clock whose timers all expire when the test says so.
+struct ManualTimers(tokio::sync::watch::Sender<()>);
+
+impl Clock for ManualTimers {
+    fn monotonic_ns(&self) -> u64 {
+        0
+    }
+
+    fn unix_ms(&self) -> u64 {
+        0
+    }
+
+    fn timer(&self, _: Duration) -> quorate_base::env::Timer {
+        let mut expiry = self.0.subscribe();
+        Box::pin(async move { expiry.changed().await.unwrap() })
+    }
+}
+
+#[tokio::test]
+async fn write_waits_for_as_long_as_its_queue_moves() {
+    let expiry = tokio::sync::watch::Sender::new(());
+    let clock: Arc<dyn Clock> = Arc::new(ManualTimers(expiry.clone()));
+    let evictions = IntCounter::new("a", "a").unwrap();
+    let share = Share::for_test(&Budget::new(Resource::Writes, 1000, &clock, &evictions));
+
+    let first = share.wait(1000).await;
+    let mut second = pin!(share.wait(1000));
+    let mut third = pin!(share.wait(1000));
+    assert!(poll!(&mut second).is_pending() && poll!(&mut third).is_pending());
+
+    drop(first);
+    let _second = second.await.unwrap();
+    expiry.send_replace(());
+    assert!(poll!(&mut third).is_pending());
+
+    expiry.send_replace(());
+    assert!(third.await.is_none());
+}

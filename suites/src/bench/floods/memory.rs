@@ -8,14 +8,17 @@ use crate::bench::publish::number;
 use crate::bench::report::Report;
 use anyhow::{Context, Result, bail};
 use quorate_support::cluster::Cluster;
+use quorate_support::{packages, shell};
 use std::time::Duration;
 
 const CORES: [u32; 2] = [2, 128];
-const OTHERS: [Flood; 4] = [
+const OTHERS: [Flood; 6] = [
     Flood::Connections,
     Flood::WatchStreams,
     Flood::KeepAliveStreams,
     Flood::CanceledBursts,
+    Flood::StalledWatchers,
+    Flood::StalledGateway,
 ];
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(5);
 const MIB: f64 = 1024.0 * 1024.0;
@@ -36,6 +39,7 @@ pub fn run(stage: &Stage, generator: &Generator, report: &mut Report) -> Result<
             continue;
         }
         println!("\none nearly full member with {LIMIT_MIB} MiB and {cores} visible cores");
+        packages::need("ss", "iproute2")?;
         let mut member = FullMember::create(stage, generator, cores)?;
         for flood in floods {
             let name = name(flood);
@@ -69,14 +73,14 @@ fn sample(generator: &Generator, cluster: &Cluster, flood: Flood) -> Result<Usag
     // Many connections reach all of the member's threads. Few keep their own cost out of a leak's.
     let connections = if BUSY.contains(&flood) { 128 } else { 40 };
     let args = format!("--for=3s --connections={connections} {}", flood.command());
-    let before_bytes = cluster.process(0).anonymous_bytes()?;
+    let before_bytes = charged_bytes(cluster)?;
     let mut peak_bytes = before_bytes;
     let mut flooder = generator.start(cluster, &args)?;
     let totals = std::thread::scope(|scope| {
         let waiter = scope.spawn(|| flooder.totals());
         while !waiter.is_finished() {
             std::thread::sleep(SAMPLE_INTERVAL);
-            peak_bytes = peak_bytes.max(cluster.process(0).anonymous_bytes()?);
+            peak_bytes = peak_bytes.max(charged_bytes(cluster)?);
         }
         waiter.join().expect("reading a result does not panic")
     })?;
@@ -86,6 +90,17 @@ fn sample(generator: &Generator, cluster: &Cluster, flood: Flood) -> Result<Usag
         threads: std::fs::read_dir(format!("/proc/{}/task", cluster.pid(0)))?.count(),
         flood: totals,
     })
+}
+
+/// Returns the heap and the client sockets' buffers, which cgroup v2 charges together.
+fn charged_bytes(cluster: &Cluster) -> Result<u64> {
+    let port = format!(":{}", cluster.port(0));
+    let sockets = shell::output("ss", &["-Htnm", "sport", "=", &port])?;
+
+    // Each socket has `skmem:(r0,rb131072,t0,tb87040,f0,w0,…)`, with its received and queued bytes.
+    let fields = sockets.split(['(', ',']);
+    let buffers = fields.filter_map(|field| field.strip_prefix(['r', 'w'])?.parse::<u64>().ok());
+    Ok(cluster.process(0).anonymous_bytes()? + buffers.sum::<u64>())
 }
 
 impl Usage {

@@ -27,6 +27,8 @@ enum Flood {
     WatchStreams,
     KeepAliveStreams,
     CanceledBursts,
+    StalledWatchers,
+    StalledGateway,
 }
 
 /// The floods that work as fast as the members allow, and therefore have a throughput.
@@ -53,6 +55,8 @@ impl Flood {
             Self::WatchStreams => "watch streams",
             Self::KeepAliveStreams => "keep-alive streams",
             Self::CanceledBursts => "canceled bursts",
+            Self::StalledWatchers => "stalled watchers",
+            Self::StalledGateway => "stalled gateway",
         }
     }
 

@@ -20,10 +20,29 @@ pub fn machine_memory() -> Option<u64> {
 }
 
 /// Returns the memory of this process that the kernel cannot reclaim, or `None` on a system that
-/// does not report it.
+/// does not report it. It includes socket buffers if they count toward the limit, as in cgroup v2.
 pub fn resident_memory() -> Option<u64> {
-    let text = read(Path::new("/proc/self/status"), &mut |_| {});
-    size_in(&text, "RssAnon:")
+    resident_below(Path::new("/"))
+}
+
+fn resident_below(root: &Path) -> Option<u64> {
+    let status = read(&root.join("proc/self/status"), &mut |_| {});
+    Some(size_in(&status, "RssAnon:")? + sockets_below(root).unwrap_or(0))
+}
+
+/// Returns the socket buffers of this process's cgroup, or of the nearest parent that is mounted.
+fn sockets_below(root: &Path) -> Option<u64> {
+    let groups = read(&root.join("proc/self/cgroup"), &mut |_| {});
+    let group = groups.lines().find_map(|line| line.strip_prefix("0::/"))?;
+
+    // The root cgroup has no limit, and counts the sockets of the whole machine.
+    let mount = root.join("sys/fs/cgroup");
+    let mut folders = Path::new(group).ancestors().map(|it| mount.join(it));
+    let folder = folders.find(|folder| folder.join("memory.max").exists())?;
+
+    let stat = read(&folder.join("memory.stat"), &mut |_| {});
+    let bytes = stat.lines().find_map(|line| line.strip_prefix("sock "))?;
+    bytes.parse().ok()
 }
 
 /// Returns the text of a file, or nothing if it cannot be read. A missing file is no failure.
@@ -86,9 +105,16 @@ mod tests {
     use super::*;
 
     fn limit(groups: &str, files: &[(&str, &str)]) -> Option<u64> {
+        exact_limit_below(machine(groups, files).path())
+            .ok()
+            .flatten()
+    }
+
+    fn machine(groups: &str, files: &[(&str, &str)]) -> tempfile::TempDir {
         let root = tempfile::tempdir().unwrap();
         let process = [
             ("proc/self/cgroup", groups),
+            ("proc/self/status", "RssAnon:    1 kB\n"),
             ("proc/meminfo", "MemTotal:    8 kB\n"),
         ];
         for (path, text) in process.iter().chain(files) {
@@ -96,7 +122,22 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, text).unwrap();
         }
-        exact_limit_below(root.path()).ok().flatten()
+        root
+    }
+
+    #[test]
+    fn resident_memory_includes_the_sockets_that_cgroup_v2_charges() {
+        let resident = |groups, files| resident_below(machine(groups, files).path());
+        let pod = [
+            ("sys/fs/cgroup/memory.stat", "sock 9000\n"),
+            ("sys/fs/cgroup/pod/memory.max", "max\n"),
+            ("sys/fs/cgroup/pod/memory.stat", "anon 7\nsock 500\n"),
+        ];
+
+        assert_eq!(resident("0::/pod\n", &pod), Some(1524));
+        assert_eq!(resident("0::/pod/hidden\n", &pod), Some(1524));
+        assert_eq!(resident("0::/\n", &pod), Some(1024));
+        assert_eq!(resident("4:memory:/pod\n", &pod), Some(1024));
     }
 
     #[test]

@@ -50,6 +50,11 @@ mod linux {
         socket.set_tcp_user_timeout(Some(timeout))
     }
 
+    /// Accepts no more output while `bytes` are waiting to be sent for the first time.
+    pub fn limit_unsent(socket: &socket2::Socket, bytes: u32) -> io::Result<()> {
+        socket.set_tcp_notsent_lowat(bytes)
+    }
+
     /// Returns the address of a Unix socket in the abstract namespace.
     pub fn abstract_address(name: &str) -> io::Result<SocketAddr> {
         SocketAddr::from_abstract_name(name)
@@ -81,6 +86,11 @@ mod other {
 
     /// Does nothing on macOS. Keep-alive probes and write timeouts still close a dead connection.
     pub fn set_user_timeout(_: &socket2::Socket, _: Duration) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Does nothing on macOS, which does not charge socket buffers to a memory limit.
+    pub fn limit_unsent(_: &socket2::Socket, _: u32) -> io::Result<()> {
         Ok(())
     }
 
