@@ -71,7 +71,7 @@ const TCP_USER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The output that may wait in the kernel, besides what is on its way. The rest stays in this
 /// process, where the budgets count it.
-const UNSENT_BYTES_MAX: u32 = 64 << 10;
+const UNSENT_BYTES_MAX: u32 = 32 << 10;
 
 pub struct Running {
     /// The bound client addresses, with port 0 replaced by the assigned port.

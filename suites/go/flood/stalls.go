@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// stalledWatchers is more than a nearly full member with 256 MiB admits.
+	// stalledWatchers is about as many as a nearly full member with 256 MiB admits.
 	stalledWatchers   = 800
 	stalledEvents     = 400
 	stalledValueBytes = 16 << 10

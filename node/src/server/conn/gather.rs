@@ -10,8 +10,8 @@ use std::cell::RefCell;
 const IDLE_BYTES_MAX: usize = 4 << 10;
 /// Output above this size is long. It gets its full capacity at once.
 const SHORT_BYTES_MAX: usize = 8 << 10;
-/// The capacity of a connection's own buffer, which holds four full HTTP/2 frames.
-pub const OWN_BYTES_MAX: usize = 65 << 10;
+/// The capacity of a connection's own buffer, which holds two full HTTP/2 frames.
+pub const OWN_BYTES_MAX: usize = 33 << 10;
 /// The capacity of a borrowed buffer.
 const BORROWED_BYTES_MAX: usize = 256 << 10;
 /// The number of large buffers that each thread lends.
