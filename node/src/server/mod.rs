@@ -255,8 +255,7 @@ impl Worker {
 /// Closes connections whenever the process is about to exceed its memory limit.
 async fn shed(context: Arc<Context>, permits: Arc<ConnectionLimit>) {
     loop {
-        context.service.memory_is_critical().await;
-        permits.shed(context.service.connections_max());
+        permits.shed(context.service.connections_must_shrink().await);
     }
 }
 

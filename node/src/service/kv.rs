@@ -374,6 +374,7 @@ pub(super) async fn propose_charged(
         .propose_as(client.author(), credentials, op, Some(kept))
         .await?;
     service.adjust_window(proposed);
+    service.note_applied_write();
     Ok((applied.revision, applied.result?))
 }
 

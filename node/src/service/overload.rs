@@ -48,7 +48,7 @@ pub(super) struct Admission {
     call_bytes: AtomicUsize,
     /// The measured memory of the process, or 0 if it is not measured.
     resident_bytes: AtomicU64,
-    critical: Notify,
+    shortage: Notify,
     /// The number of connections that the memory has room for.
     connections_max: AtomicUsize,
 }
@@ -96,10 +96,17 @@ pub(crate) enum Headroom {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Pressure {
     None,
-    /// The budgets for memory and the connection limit shrink.
+    /// The budgets for memory and the connection limit shrink, and borrowing connections are closed.
     Short,
-    /// In addition, the state must not grow, and connections are closed.
+    /// In addition, the state must not grow, and more connections are closed.
     Critical,
+}
+
+/// Returns whether more connections may borrow. A stalled one takes several times its estimate, so
+/// that needs a measurement. The distance to [`Pressure::Short`] keeps closed ones from returning.
+const fn has_plenty(resident_bytes: u64, limits: &Limits) -> bool {
+    let buffer_bytes = limits.memory_bytes - limits.state_bytes;
+    resident_bytes != 0 && limits.memory_bytes.saturating_sub(resident_bytes) >= buffer_bytes / 2
 }
 
 impl Pressure {
@@ -147,7 +154,7 @@ impl Admission {
             calls: AtomicUsize::new(0),
             call_bytes: AtomicUsize::new(0),
             resident_bytes: AtomicU64::new(0),
-            critical: Notify::new(),
+            shortage: Notify::new(),
             connections_max: AtomicUsize::new(config.limits.connections),
         }
     }
@@ -243,6 +250,14 @@ impl Drop for Admitted<'_> {
 }
 
 impl Service {
+    /// Keeps the writes that wait for room waiting, because one before them has been applied.
+    pub(super) fn note_applied_write(&self) {
+        let admission = &self.admission;
+        for budget in [&admission.received, &admission.writes, &admission.copies] {
+            budget.note_progress();
+        }
+    }
+
     pub(crate) fn limits(&self) -> &Limits {
         &self.config.limits
     }
@@ -262,9 +277,17 @@ impl Service {
         Pressure::of(self.resident_bytes(), &self.own_limits())
     }
 
-    /// Waits for the next measurement that finds [`Pressure::Critical`].
-    pub(crate) async fn memory_is_critical(&self) {
-        self.admission.critical.notified().await;
+    /// Waits for the next measurement that asks for fewer connections, and returns how many fit.
+    pub(crate) async fn connections_must_shrink(&self) -> usize {
+        loop {
+            self.admission.shortage.notified().await;
+            let (held, own) = self.connection_bytes();
+            match self.pressure() {
+                Pressure::Critical => return self.connections_max(),
+                Pressure::Short if held > own => return self.limits().connections,
+                Pressure::Short | Pressure::None => {}
+            }
+        }
     }
 
     /// Adjusts the budgets to the size of the state, and to the measured memory of the process.
@@ -279,9 +302,6 @@ impl Service {
             .memory_pressure
             .set(self.pressure() as i64);
         self.logins.lock().expire(self.now_ms());
-        if self.pressure() == Pressure::Critical {
-            admission.critical.notify_waiters();
-        }
 
         // Each may borrow half of what the others have left.
         let spare_bytes = self.spare_bytes() as usize;
@@ -310,10 +330,14 @@ impl Service {
         let (held, own) = self.connection_bytes();
         let bytes = match is_short {
             true => own / SHORT_PARTS,
-            false => own + loan(held, own),
+            false if has_plenty(resident_bytes, &self.own_limits()) => own + loan(held, own),
+            false => own.max(held),
         };
         let connections = bytes / Limits::CONNECTION_BYTES;
         (admission.connections_max).store(connections, Ordering::Relaxed);
+        if is_short {
+            admission.shortage.notify_waiters();
+        }
     }
 
     /// Returns the number of client connections that the memory has room for now.

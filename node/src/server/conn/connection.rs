@@ -86,12 +86,13 @@ pub struct Connection {
 
 impl Connection {
     pub fn new(context: Arc<Context>, caller: Caller, is_secure: bool, surface: Surface) -> Self {
+        let others = u64::try_from(context.metrics.server.connections.get()).unwrap_or(0);
         Self {
             client: context.service.client(caller).remote(),
             is_secure,
             surface,
             upgrade: OnceLock::new(),
-            windows: Windows::new(context.service.limits()),
+            windows: Windows::new(context.service.limits(), others),
             inflow: Inflow::new(),
             unfinished: AtomicUsize::new(0),
             context,

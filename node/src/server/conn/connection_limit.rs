@@ -30,6 +30,8 @@ const DESCRIPTORS_RESERVED: u64 = 1024;
 
 /// To free memory, connections are evicted in batches of their count divided by this number.
 const EVICTION_DIVISOR: usize = 32;
+/// A batch also has the connections that do not fit, divided by this number.
+const EXCESS_DIVISOR: usize = 8;
 
 /// A client is heavy if it has more than the limit divided by this number. As many of the newest
 /// connections are spared, so that they have time to log in.
@@ -208,9 +210,10 @@ impl ConnectionLimit {
     /// Evicts a few connections to free memory. Down to `fitting`, those of any client can go.
     pub fn shed(&self, fitting: usize) {
         let open = self.taken.lock().len();
-        let batch = open / EVICTION_DIVISOR + 1;
-        for (rank, occupant) in self.first_to_go(self.permits_max.min(fitting), batch) {
-            if rank < Rank::Idle(0) || open > fitting {
+        let batch = open / EVICTION_DIVISOR + open.saturating_sub(fitting) / EXCESS_DIVISOR + 1;
+        let ranked = self.first_to_go(self.permits_max.min(fitting), batch);
+        for (closed, (rank, occupant)) in ranked.into_iter().enumerate() {
+            if rank < Rank::Idle(0) || open > fitting + closed {
                 self.evict(&occupant);
             }
         }

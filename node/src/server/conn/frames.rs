@@ -63,6 +63,17 @@ impl Head {
     }
 }
 
+/// Returns whether one of the frames that start in `input` is a HEADERS frame.
+pub fn has_headers(mut input: &[u8]) -> bool {
+    while let Some(head) = Head::parse(input) {
+        if head.kind == HEADERS {
+            return true;
+        }
+        input = input.get(HEAD_BYTES + head.len..).unwrap_or_default();
+    }
+    false
+}
+
 /// Appends a frame to `output`.
 pub fn encode(output: &mut Vec<u8>, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
     output.extend(&(payload.len() as u32).to_be_bytes()[1..]);
@@ -366,7 +377,7 @@ mod tests {
         let (sent, expected): (Vec<_>, Vec<_>) = cases.into_iter().unzip();
         let sent = sent.concat();
 
-        let windows = Windows::new(&Limits::default());
+        let windows = Windows::new(&Limits::default(), 0);
         windows.narrow();
         for piece_bytes in 1..=sent.len() {
             let (mut client, server) = tokio::io::duplex(piece_bytes);

@@ -5,6 +5,7 @@
 //! would stay away for up to two minutes. A client that sends a request anyway, as `quorate status`
 //! does, is served at once.
 
+use super::frames;
 use crate::server::context::Context;
 use crate::service::{Clients, Serving};
 use bytes::BytesMut;
@@ -17,8 +18,6 @@ use tokio_util::sync::CancellationToken;
 /// The delay on a member that still serves the clients which have no other endpoint. It is long
 /// enough for a client to prefer another one, and shorter than etcdctl's dial timeout.
 const HANDSHAKE_DELAY: Duration = Duration::from_millis(500);
-const FRAME_HEADER_BYTES: usize = 9;
-const HEADERS_FRAME: u8 = 1;
 /// The most bytes that a waiting client may send. Its settings take a few dozen.
 const BYTES_MAX: usize = 4096;
 
@@ -73,16 +72,8 @@ pub fn must_move(context: &Context, quorum_use: CancellationToken) -> impl Futur
 }
 
 /// Returns whether these frames show that the client does not wait for the handshake.
-fn has_request(mut frames: &[u8]) -> bool {
-    let is_too_much = frames.len() > BYTES_MAX;
-    while let Some(&[high, middle, low, kind, ..]) = frames.first_chunk::<FRAME_HEADER_BYTES>() {
-        if kind == HEADERS_FRAME {
-            return true;
-        }
-        let bytes = FRAME_HEADER_BYTES + u32::from_be_bytes([0, high, middle, low]) as usize;
-        frames = frames.get(bytes..).unwrap_or_default();
-    }
-    is_too_much
+fn has_request(input: &[u8]) -> bool {
+    input.len() > BYTES_MAX || frames::has_headers(input)
 }
 
 #[cfg(test)]
@@ -92,7 +83,7 @@ mod tests {
     #[test]
     fn only_a_headers_frame_or_a_flood_ends_the_wait() {
         let settings = [0, 0, 6, 4, 0, 0, 0, 0, 0, 0, 1, 0, 1, 0, 1];
-        let headers = [0, 0, 200, HEADERS_FRAME, 4, 0, 0, 0, 1];
+        let headers = [0, 0, 200, 1, 4, 0, 0, 0, 1];
         for bytes in 0..=settings.len() {
             assert!(!has_request(&settings[..bytes]));
         }

@@ -3,7 +3,8 @@
 //! A connection starts with h2's own windows, which hold most requests whole. Some proxies need
 //! that. But a client sends all its requests at the same pace, so none of a large burst would be
 //! complete before all of it is in memory. Once a request has to wait, the connection therefore
-//! gets a *narrow* window for each stream, and each admitted stream gets the difference.
+//! gets a *narrow* window for each stream, and each admitted stream gets the difference. Full
+//! windows on all connections would not fit, so only the first few connections start with them.
 //!
 //! h2 does not know about that, and reopens a window only after a third of the full one has
 //! arrived. Its own way to lower the windows would stall streams that are owed an update.
@@ -24,6 +25,8 @@ const NARROW_BYTES_MIN: usize = 16 << 10;
 pub const NARROW_BYTES_MAX: usize = 64 << 10;
 /// A narrow window is the budget for open requests divided by this number.
 const NARROW_PARTS: usize = 1536;
+/// The connections with full windows can together send the memory limit divided by this number.
+const FULL_PARTS: u64 = 8;
 /// The identifier of the setting for a stream's window.
 const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
 
@@ -56,13 +59,19 @@ impl Drop for FullWindow {
 }
 
 impl Windows {
-    pub fn new(limits: &Limits) -> Arc<Self> {
+    /// Returns the windows of a connection that starts while `others` are open.
+    pub fn new(limits: &Limits, others: u64) -> Arc<Self> {
         let narrow_bytes = limits.request_bytes / NARROW_PARTS;
-        Arc::new(Self {
+        let windows = Arc::new(Self {
             narrow_bytes: narrow_bytes.clamp(NARROW_BYTES_MIN, NARROW_BYTES_MAX) as u32,
             state: Mutex::default(),
             needs_flush: AtomicBool::new(false),
-        })
+        });
+
+        if others >= limits.memory_bytes / FULL_PARTS / u64::from(CONNECTION_WINDOW_BYTES) {
+            windows.narrow();
+        }
+        windows
     }
 
     /// Gives a stream the full window, if a body of `bytes` may not fit into a narrow one. It must
@@ -128,9 +137,15 @@ mod tests {
 
     const BODY_BYTES: usize = 200_000;
 
+    #[test]
+    fn only_the_first_connections_start_with_full_windows() {
+        let is_narrow = |others| Windows::new(&Limits::of_memory(256 << 20), others).is_narrow();
+        assert_eq!([0, 7, 8, 700].map(is_narrow), [false, false, true, true]);
+    }
+
     #[tokio::test]
     async fn only_streams_that_are_not_admitted_get_the_narrow_window() {
-        let windows = Windows::new(&Limits::of_memory(256 << 20));
+        let windows = Windows::new(&Limits::of_memory(256 << 20), 0);
         let (near, far) = tokio::io::duplex(1024);
         let (mut client, mut connection) = h2::client::handshake(near).await.unwrap();
         let mut pings = connection.ping_pong().unwrap();

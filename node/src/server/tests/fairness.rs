@@ -186,7 +186,7 @@ fn ten_thousand_watchers_fit_into_the_unused_memory_of_one_gibibyte() {
     let mut watchers = Vec::new();
     for number in 0..10_000 {
         if number % 1000 == 0 {
-            service.follow_memory(0);
+            service.follow_memory(20 * MIB + number as u64 * (60 << 10));
         }
         assert!(number < service.connections_max());
         connections.inc();
@@ -194,8 +194,29 @@ fn ten_thousand_watchers_fit_into_the_unused_memory_of_one_gibibyte() {
         watchers.push((client.admit_stream(true).unwrap(), client));
     }
 
-    service.follow_memory(900 * MIB);
-    assert_eq!(service.connections_max(), 819);
+    let fitting = |resident_mib| {
+        service.follow_memory(resident_mib * MIB);
+        service.connections_max()
+    };
+    assert_eq!([0, 850, 900].map(fitting), [10_000, 10_000, 819]);
+}
+
+#[tokio::test]
+async fn borrowing_connections_are_closed_before_memory_is_critical() {
+    let solo = Solo::joined();
+    let service = small(&solo);
+    let kept = |open, resident_mib| {
+        service.metrics().server.connections.set(open);
+        let mut shrink = Box::pin(service.connections_must_shrink());
+        assert_eq!(shrink.as_mut().now_or_never(), None);
+        service.follow_memory(resident_mib * MIB);
+        shrink.now_or_never()
+    };
+
+    assert_eq!(kept(2000, 200), None);
+    assert_eq!(kept(2000, 220), Some(819));
+    assert_eq!(kept(819, 220), None);
+    assert_eq!(kept(819, 245), Some(204));
 }
 
 #[tokio::test]

@@ -35,7 +35,7 @@ use waiting::Waiting;
 /// A response up to this size is not counted against the budget, and is always allowed.
 pub(crate) const SMALL_BYTES: usize = 4 << 10;
 
-/// How long a reservation waits before it fails. A write fails only if its queue stands still.
+/// How long a reservation waits before it fails, unless [`Budget::note_progress`] is called.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(10);
 /// The bytes that a connection may always hold, unless the budget itself is tiny.
 const ALLOWANCE_BYTES: usize = 32 << 10;
@@ -73,10 +73,6 @@ impl Resource {
         !matches!(self, Self::Threads | Self::Hashing | Self::Handshakes)
     }
 
-    const fn is_for_writes(self) -> bool {
-        matches!(self, Self::Received | Self::Writes | Self::Copies)
-    }
-
     const fn has_allowance(self) -> bool {
         self.has_sizes() && !matches!(self, Self::Writes | Self::Copies)
     }
@@ -92,6 +88,8 @@ pub(crate) struct Budget {
     allowance: usize,
     /// Whether the connections of a heavy client have no allowance.
     is_strict: AtomicBool,
+    /// It changes whenever the work that reservations wait for makes progress.
+    progress: AtomicUsize,
     has_oversized: AtomicBool,
     waiting: Waiting,
     stalls: Stalls,
@@ -115,6 +113,7 @@ impl Budget {
             allowed: AtomicUsize::new(0),
             allowance: usize::from(resource.has_allowance()) * ALLOWANCE_BYTES.min(limit / 128),
             is_strict: AtomicBool::new(false),
+            progress: AtomicUsize::new(0),
             has_oversized: AtomicBool::new(false),
             waiting: Waiting::new(),
             stalls: Stalls::default(),
@@ -140,6 +139,14 @@ impl Budget {
 
     pub(crate) fn set_strict(&self, is_strict: bool) {
         self.is_strict.store(is_strict, Ordering::Relaxed);
+    }
+
+    /// Extends the timeout of the waiting reservations. A mere grant does not, because a write
+    /// that fails also frees its place.
+    pub(crate) fn note_progress(&self) {
+        if self.has_waiters() {
+            self.progress.fetch_add(1, Ordering::Relaxed);
+        }
     }
 
     pub(crate) fn has_waiters(&self) -> bool {
@@ -298,10 +305,10 @@ impl Held {
             let cost = amount.min(u32::MAX as usize) as u64;
             let mut granted = pin!(budget.enqueue(self, amount, cost));
             loop {
-                let before = budget.waiting.grants();
+                let before = budget.progress.load(Ordering::Relaxed);
                 let held = within(&*budget.clock, ROOM_TIMEOUT, granted.as_mut()).await;
-                let has_moved = budget.waiting.grants() != before;
-                if held.is_some() || !(has_moved && budget.resource.is_for_writes()) {
+                let has_moved = budget.progress.load(Ordering::Relaxed) != before;
+                if held.is_some() || !has_moved {
                     return held;
                 }
             }

@@ -216,22 +216,25 @@ impl Clock for ManualTimers {
 }
 
 #[tokio::test]
-async fn write_waits_for_as_long_as_its_queue_moves() {
+async fn write_waits_for_as_long_as_those_before_it_are_applied() {
     let expiry = tokio::sync::watch::Sender::new(());
     let clock: Arc<dyn Clock> = Arc::new(ManualTimers(expiry.clone()));
     let evictions = IntCounter::new("a", "a").unwrap();
-    let share = Share::for_test(&Budget::new(Resource::Writes, 1000, &clock, &evictions));
+    let budget = Budget::new(Resource::Writes, 1000, &clock, &evictions);
+    let share = Share::for_test(&budget);
 
     let first = share.wait(1000).await;
     let mut second = pin!(share.wait(1000));
     let mut third = pin!(share.wait(1000));
     assert!(poll!(&mut second).is_pending() && poll!(&mut third).is_pending());
 
+    budget.note_progress();
+    expiry.send_replace(());
+    assert!(poll!(&mut second).is_pending() && poll!(&mut third).is_pending());
+
+    // The first write fails, which frees its place too.
     drop(first);
     let _second = second.await.unwrap();
-    expiry.send_replace(());
-    assert!(poll!(&mut third).is_pending());
-
     expiry.send_replace(());
     assert!(third.await.is_none());
 }

@@ -28,7 +28,6 @@ pub(super) struct Waiting {
     claimed: AtomicUsize,
     /// The number of the only account that must leave it free, or 0 if all must.
     claimed_from: AtomicU64,
-    grants: AtomicUsize,
 }
 
 impl Waiting {
@@ -38,13 +37,7 @@ impl Waiting {
             is_busy: AtomicBool::new(false),
             claimed: AtomicUsize::new(0),
             claimed_from: AtomicU64::new(0),
-            grants: AtomicUsize::new(0),
         }
-    }
-
-    /// Returns the number of waiters that have been served so far.
-    pub(super) fn grants(&self) -> usize {
-        self.grants.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_busy(&self) -> bool {
@@ -73,7 +66,6 @@ impl Waiting {
         while let Some(waiter) = queue.pop(|waiter| waiter.try_grant(&mut claim)) {
             granted.push(waiter);
         }
-        self.grants.fetch_add(granted.len(), Ordering::Relaxed);
         let (claimed, from) = claim.unwrap_or_default();
         self.claimed.store(claimed, Ordering::Relaxed);
         self.claimed_from.store(from, Ordering::Relaxed);
