@@ -197,12 +197,12 @@ async fn later_memory_reservations_do_not_starve_the_first_waiter() {
     assert!(Share::for_test(&budget).hold(50).is_some());
 }
 
-/// A clock whose timers all expire when the test says so.
-struct ManualTimers(tokio::sync::watch::Sender<()>);
+/// A clock whose timers all expire whenever the test sets the time, in seconds.
+struct ManualTimers(tokio::sync::watch::Sender<u64>);
 
 impl Clock for ManualTimers {
     fn monotonic_ns(&self) -> u64 {
-        0
+        *self.0.borrow() * 1_000_000_000
     }
 
     fn unix_ms(&self) -> u64 {
@@ -217,7 +217,7 @@ impl Clock for ManualTimers {
 
 #[tokio::test]
 async fn write_waits_for_as_long_as_those_before_it_are_applied() {
-    let expiry = tokio::sync::watch::Sender::new(());
+    let expiry = tokio::sync::watch::Sender::new(0);
     let clock: Arc<dyn Clock> = Arc::new(ManualTimers(expiry.clone()));
     let evictions = IntCounter::new("a", "a").unwrap();
     let budget = Budget::new(Resource::Writes, 1000, &clock, &evictions);
@@ -229,12 +229,36 @@ async fn write_waits_for_as_long_as_those_before_it_are_applied() {
     assert!(poll!(&mut second).is_pending() && poll!(&mut third).is_pending());
 
     budget.note_progress();
-    expiry.send_replace(());
+    expiry.send_replace(0);
     assert!(poll!(&mut second).is_pending() && poll!(&mut third).is_pending());
 
     // The first write fails, which frees its place too.
     drop(first);
     let _second = second.await.unwrap();
-    expiry.send_replace(());
+    expiry.send_replace(0);
     assert!(third.await.is_none());
+}
+
+#[tokio::test]
+async fn request_does_not_wait_for_one_eviction_after_another() {
+    let time = tokio::sync::watch::Sender::new(0);
+    let clock: Arc<dyn Clock> = Arc::new(ManualTimers(time.clone()));
+    let evictions = IntCounter::new("a", "a").unwrap();
+    let budget = Budget::new(Resource::Unsent, 1000, &clock, &evictions);
+    let task = std::task::Context::from_waker(std::task::Waker::noop());
+    let _stalled = Vec::from_iter((0..600).map(|_| {
+        let share = Share::for_test(&budget);
+        let held = share.charge(100);
+        let mut transfer = Transfer::new(&share);
+        assert!(transfer.poll_evicted(&task).is_pending());
+        (held, transfer)
+    }));
+
+    let mut waiting = pin!(Share::for_test(&budget).wait(200));
+    for _ in 0..30 {
+        assert!(poll!(&mut waiting).is_pending());
+        budget.note_progress();
+        time.send_replace(3);
+    }
+    assert_eq!(evictions.get(), 600);
 }

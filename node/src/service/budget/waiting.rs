@@ -12,6 +12,8 @@ use tokio::sync::oneshot;
 const EVICTION_INTERVAL: Duration = Duration::from_millis(100);
 /// The time that an evicted transfer gets to release its memory before the next one is evicted.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(5);
+/// A request evicts one transfer at a time, plus those that it has evicted divided by this number.
+const BATCH_DIVISOR: u64 = 4;
 
 struct Waiter {
     held: Held,
@@ -127,6 +129,7 @@ impl Budget {
             ticket: Some(ticket),
         };
         let mut pause = RELEASE_INTERVAL;
+        let mut evicted = 0;
         let held = loop {
             let Some(evictions) = &self.evictions else {
                 break (&mut granted).await;
@@ -134,11 +137,19 @@ impl Budget {
             if let Some(held) = within(&*self.clock, pause, &mut granted).await {
                 break held;
             }
-            pause = EVICTION_INTERVAL;
-            if self.stalls.evict_oldest(self.clock.monotonic_ns()) {
-                evictions.inc();
-                pause = RELEASE_INTERVAL;
-            }
+
+            // The batches grow, because hundreds of clients can stall at the same time.
+            let now_ns = self.clock.monotonic_ns();
+            let batch =
+                (0..=evicted / BATCH_DIVISOR).take_while(|_| self.stalls.evict_oldest(now_ns));
+            let count = batch.count() as u64;
+            evicted += count;
+            evictions.inc_by(count);
+            pause = if count > 0 {
+                RELEASE_INTERVAL
+            } else {
+                EVICTION_INTERVAL
+            };
         };
         place.ticket = None;
         held.expect("a waiter stays in the queue until it is granted")
