@@ -60,6 +60,7 @@ const (
 // activities starts an activity, and returns when it is established.
 var activities = map[string]func(*instance, activityPlan) activity{
 	"watch":      startWatch,
+	"vanish":     startVanishing,
 	"replay":     startReplay,
 	"lease":      startLease,
 	"hold-lock":  startHolder,

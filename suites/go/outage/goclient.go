@@ -33,6 +33,7 @@ const (
 type goClient struct {
 	client *clientv3.Client
 	first  string
+	dialer net.Dialer
 	// released is closed when the client may connect to more than its first endpoint.
 	released chan struct{}
 	opened   atomic.Int64
@@ -58,6 +59,10 @@ func goConfig(to access) clientv3.Config {
 // use the first endpoint, and its pauses between connection attempts have no jitter.
 func newGoClient(to access, isRepeatable bool) *goClient {
 	c := &goClient{first: to.Endpoints[0], released: make(chan struct{})}
+	if to.Source != "" {
+		c.dialer.LocalAddr = &net.TCPAddr{IP: net.ParseIP(to.Source)}
+	}
+
 	config := goConfig(to)
 	config.DialOptions = append(config.DialOptions, grpc.WithContextDialer(c.dial))
 	if *pings > 0 {
@@ -89,7 +94,7 @@ func (c *goClient) dial(ctx context.Context, address string) (net.Conn, error) {
 		<-c.released
 	}
 
-	connection, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	connection, err := c.dialer.DialContext(ctx, "tcp", address)
 	if err == nil {
 		c.opened.Add(1)
 	}

@@ -58,8 +58,9 @@ type outage struct {
 	plan    plan
 	witness *witness
 	clients []*client
-	// busy is written all the time, quiet only after the outage, and bulk by imports.
-	busy, quiet, bulk *topic
+	// busy is written all the time, quiet only after the outage, bulk by imports, and large by
+	// the clients with large values.
+	busy, quiet, bulk, large *topic
 
 	lastFault time.Time
 	// healed is zero until the outage is over.
@@ -195,6 +196,7 @@ func main() {
 	o.busy = &topic{prefix: o.plan.Prefix + "busy/"}
 	o.quiet = &topic{prefix: o.plan.Prefix + "quiet/"}
 	o.bulk = &topic{prefix: o.plan.Prefix + "bulk/"}
+	o.large = &topic{prefix: o.plan.Prefix + "large/"}
 	o.witness = newWitness(o)
 	o.start()
 	fmt.Println("begin")

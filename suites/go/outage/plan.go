@@ -51,6 +51,8 @@ type access struct {
 	Certificates string
 	// Password belongs to the user root, or is empty.
 	Password string
+	// Source is the address from which a Go client connects, or empty.
+	Source string
 }
 
 type clientPlan struct {
@@ -70,6 +72,8 @@ type activityPlan struct {
 	// IsBusy selects the busy keys for a watch or for puts.
 	IsBusy         bool
 	RequiresLeader bool
+	// ValueBytes selects the large keys for a watch or for puts, and is the size of their values.
+	ValueBytes int
 	// GivesUp leaves a watch closed when it has ended.
 	GivesUp bool
 	// TTL is a lease's time to live, in seconds.

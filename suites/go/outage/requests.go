@@ -67,6 +67,9 @@ func (s *sender) count(counted *figures) {
 func startRequests(i *instance, described activityPlan) activity {
 	s := &sender{instance: i, timeout: described.timeout()}
 	own := i.newKey()
+	if described.ValueBytes > 0 {
+		own = i.large.prefix + own
+	}
 	request := func(ctx context.Context, number int) error {
 		key := own
 		if described.IsBusy {
@@ -77,9 +80,12 @@ func startRequests(i *instance, described activityPlan) activity {
 			return err
 		}
 
-		revision, _, err := i.put(ctx, key, fmt.Sprintf("%0256d", number), false)
+		revision, _, err := i.put(ctx, key, fmt.Sprintf("%0*d", max(256, described.ValueBytes), number), false)
 		if err == nil && described.IsBusy {
 			i.busy.record(revision)
+		}
+		if err == nil && described.ValueBytes > 0 {
+			i.large.record(revision)
 		}
 		return err
 	}

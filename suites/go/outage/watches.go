@@ -66,8 +66,35 @@ func startWatch(i *instance, described activityPlan) activity {
 	if described.IsBusy {
 		return openWatch(i, described, i.busy, 0)
 	}
+	if described.ValueBytes > 0 {
+		return openWatch(i, described, i.large, 0)
+	}
 	return openWatch(i, described, i.quiet, 0)
 }
+
+// A vanisher watches the imports until its host disappears. It only costs the members memory.
+type vanisher struct{}
+
+func startVanishing(i *instance, _ activityPlan) activity {
+	isCreated := false
+	go func() {
+		err := i.watch(context.Background(), i.bulk.prefix, 0, false, func(update) {
+			locked(func() { isCreated = true })
+		})
+		locked(func() { i.note(err) })
+	}()
+
+	if !await(setupLimit, func() bool { return isCreated }) {
+		log.Fatalf("%s has failed to start", i.client.name)
+	}
+	return vanisher{}
+}
+
+func (vanisher) progress() progress {
+	return recovered
+}
+
+func (vanisher) count(*figures) {}
 
 // openWatch starts a watcher. Without a start revision, it waits until the watch is created.
 func openWatch(i *instance, described activityPlan, followed *topic, revision int64) *watcher {

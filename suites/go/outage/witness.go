@@ -207,6 +207,7 @@ func (w *witness) conclude() {
 	}
 	go finalize(w.busy)
 	go finalize(w.quiet)
+	go finalize(w.large)
 	go func() {
 		w.imports.Wait()
 		finalize(w.bulk)

@@ -2,7 +2,8 @@
 
 use super::routes::{Entrance, Routes, Target};
 use super::scenario::{
-    Activity, Client, Library, Load, REQUEST_INTERVAL_MS, RETRY_TIMEOUT_MS, Round, Route,
+    Activity, Client, LARGE_INTERVAL_MS, LARGE_SENDERS, Library, Load, REQUEST_INTERVAL_MS,
+    RETRY_TIMEOUT_MS, Round, Route, VANISHING_HOST,
 };
 use anyhow::{Context, Result};
 use quorate_support::process::Process;
@@ -12,7 +13,9 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{ChildStdout, Command, Stdio};
 
-const IDLE_TIMEOUT_MS: u32 = 5000;
+const TIMEOUT_MS: u32 = 5000;
+const LARGE_VALUE_BYTES: u32 = 300_000;
+const LARGE_TTL_S: u32 = 10;
 
 pub struct Clients {
     process: Process,
@@ -93,12 +96,16 @@ fn plan(
 
     let mut clients = Vec::new();
     for client in round.clients() {
+        let mut access = access(routes.entrance(client.route, target)?);
+        if client.activity == Activity::Vanishing {
+            access["Source"] = json!(VANISHING_HOST);
+        }
         clients.push(json!({
             "Name": client.to_string(),
             "Library": library(client),
-            "Access": access(routes.entrance(client.route, target)?),
-            "Copies": client.route.copies(members),
-            "Activities": [activity(client.activity)],
+            "Access": access,
+            "Copies": client.copies(members),
+            "Activities": activities(client.activity),
         }));
     }
 
@@ -124,9 +131,12 @@ const fn library(client: &Client) -> &'static str {
     }
 }
 
-fn activity(activity: Activity) -> Value {
+fn activities(activity: Activity) -> Vec<Value> {
     let interval_us = 1000 * REQUEST_INTERVAL_MS;
-    match activity {
+    let only = match activity {
+        Activity::LargeValues => return large_values(),
+        Activity::Fleet => json!({"Kind": "watch"}),
+        Activity::Vanishing => json!({"Kind": "vanish"}),
         Activity::Watch {
             is_busy,
             requires_leader,
@@ -143,6 +153,21 @@ fn activity(activity: Activity) -> Value {
         Activity::Retries => {
             json!({"Kind": "retries", "TimeoutMs": RETRY_TIMEOUT_MS, "IntervalUs": interval_us})
         }
-        Activity::Nothing => json!({"Kind": "nothing", "TimeoutMs": IDLE_TIMEOUT_MS}),
-    }
+        Activity::Nothing => json!({"Kind": "nothing", "TimeoutMs": TIMEOUT_MS}),
+    };
+    vec![only]
+}
+
+fn large_values() -> Vec<Value> {
+    let sender = json!({
+        "Kind": "requests",
+        "ValueBytes": LARGE_VALUE_BYTES,
+        "TimeoutMs": TIMEOUT_MS,
+        "IntervalUs": 1000 * LARGE_INTERVAL_MS,
+    });
+
+    let mut activities = vec![sender; LARGE_SENDERS];
+    activities.push(json!({"Kind": "watch", "ValueBytes": LARGE_VALUE_BYTES}));
+    activities.push(json!({"Kind": "lease", "TTL": LARGE_TTL_S}));
+    activities
 }

@@ -2,7 +2,7 @@
 //! their DNS.
 //!
 //! It changes the firewall and the mounts, so the process must have namespaces of its own. Each
-//! peer packet is marked with its sender and its receiver. Clients are not affected.
+//! peer packet is marked with its sender and its receiver. Those rules do not affect clients.
 
 use super::scenario::Setting;
 use anyhow::{Context, Result, ensure};
@@ -94,6 +94,12 @@ impl Network {
     /// Makes every lookup of a peer's name time out.
     pub fn silence_dns(&self) -> Result<()> {
         Ok(std::fs::write(&self.hosts, "127.0.0.1 localhost\n")?)
+    }
+
+    /// Drops all packets from and to an address. [`Network::reconnect`] does not undo that.
+    pub fn remove_host(address: &str) -> Result<()> {
+        let rules = ["-s", "-d"].map(|end| format!("-I INPUT {end} {address} -j DROP"));
+        apply("filter", &rules)
     }
 
     /// Drops the packets of each pair of a sender and a receiver. `None` stands for every member.

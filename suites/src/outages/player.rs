@@ -4,7 +4,7 @@ use super::clients::Clients;
 use super::members::{self, Members};
 use super::network::Network;
 use super::routes::Target;
-use super::scenario::{Cut, Role, Round, Scenario, Setting, Step};
+use super::scenario::{Cut, Role, Round, Scenario, Setting, Step, VANISHING_HOST};
 use super::tools::Tools;
 use anyhow::{Context, Result};
 use quorate_support::shell;
@@ -106,6 +106,7 @@ impl Player<'_> {
             }
             Step::SilenceConnections(member) => network.sever(slot(member), "DROP")?,
             Step::SilenceDns => network.silence_dns()?,
+            Step::Vanish => Network::remove_host(VANISHING_HOST)?,
             Step::Stop(member) => members.cluster.terminate(slot(member))?,
             Step::Kill(member) => members.cluster.kill(slot(member)),
             Step::Start(member) => members.cluster.spawn(slot(member), &[])?,

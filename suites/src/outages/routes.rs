@@ -3,7 +3,7 @@
 //! A new kind of route needs a variant of `Route`, an arm in [`Routes::open`], and a place among
 //! the choices of `seed`.
 
-use super::scenario::{Route, Setting};
+use super::scenario::{Program, Route, Setting};
 use super::tools::Tools;
 use anyhow::{Context, Result};
 use quorate_support::cluster::Cluster;
@@ -73,10 +73,18 @@ impl Routes {
                 let command = proxy(port, &of_role(role.0), target);
                 self.start("grpc-proxy", command, port, cluster.dir())?
             }
+            Route::Http2(program, role) => {
+                let members = Vec::from_iter((role.0..).take(cluster.size()).map(of_role));
+                let (name, command) = match program {
+                    Program::Haproxy => ("haproxy-h2", haproxy(port, &members, cluster)?),
+                    Program::Nginx => ("nginx", nginx(port, &members, cluster)?),
+                };
+                self.start(name, command, port, cluster.dir())?
+            }
         };
         Ok(Entrance {
             endpoints,
-            ends_tls: matches!(route, Route::Proxy(_)),
+            ends_tls: matches!(route, Route::Proxy(_) | Route::Http2(..)),
         })
     }
 
@@ -120,10 +128,76 @@ fn balancer(port: u16, target: &Target) -> Result<Command> {
         config += &format!("server m{slot} {endpoint} port {health}\n");
     }
 
-    let file = cluster.dir().join("haproxy.cfg");
-    std::fs::write(&file, config)?;
-    let mut command = Command::new("haproxy");
-    command.args(["-db", "-f"]).arg(file);
+    configured(
+        "haproxy -db -f",
+        &cluster.dir().join("haproxy.cfg"),
+        &config,
+    )
+}
+
+/// Returns HAProxy in HTTP/2 mode. It prefers the first member.
+fn haproxy(port: u16, members: &[String], cluster: &Cluster) -> Result<Command> {
+    let protocol = cluster.certificates().map_or("proto h2".to_owned(), |dir| {
+        let dir = dir.display();
+        format!("ssl alpn h2 ca-file {dir}/ca.crt crt {dir}/proxy.crt")
+    });
+
+    let mut config = format!(
+        "global\n maxconn 2000\n nbthread 1\n ssl-load-extra-del-ext\n\
+         listen members\n mode http\n bind 127.0.0.1:{port} proto h2\n\
+         retries 3\n option redispatch\n\
+         timeout connect 2s\n timeout client 1h\n timeout server 1h\n"
+    );
+    for (number, member) in members.iter().enumerate() {
+        let backup = if number == 0 { "" } else { "backup" };
+        config += &format!("server m{number} {member} {protocol} {backup} ");
+        config += "check inter 1s fall 2 rise 1\n";
+    }
+
+    configured(
+        "haproxy -db -f",
+        &cluster.dir().join("haproxy-h2.cfg"),
+        &config,
+    )
+}
+
+/// Returns nginx as a gRPC proxy. It prefers the first member.
+fn nginx(port: u16, members: &[String], cluster: &Cluster) -> Result<Command> {
+    let pass = cluster
+        .certificates()
+        .map_or("grpc://members;".to_owned(), |dir| {
+            let dir = dir.display();
+            format!(
+                "grpcs://members; grpc_ssl_certificate {dir}/proxy.crt; \
+             grpc_ssl_certificate_key {dir}/proxy.key;"
+            )
+        });
+    let backups = members[1..].iter().map(|it| format!("server {it} backup;"));
+    let backups = String::from_iter(backups);
+
+    let config = format!(
+        "daemon off; master_process off; pid {dir}/nginx.pid; events {{}}\n\
+         http {{ access_log off; client_max_body_size 0;\n\
+         client_body_timeout 1h; grpc_read_timeout 1h; grpc_send_timeout 1h;\n\
+         upstream members {{ server {first} fail_timeout=1s; {backups} keepalive 32; }}\n\
+         server {{ listen 127.0.0.1:{port} http2; location / {{ grpc_pass {pass} }} }} }}\n",
+        dir = cluster.dir().display(),
+        first = members[0],
+    );
+    configured(
+        "nginx -e stderr -c",
+        &cluster.dir().join("nginx.conf"),
+        &config,
+    )
+}
+
+/// Writes a configuration file, and returns the command `line` with its path at the end.
+fn configured(line: &str, file: &Path, config: &str) -> Result<Command> {
+    std::fs::write(file, config)?;
+
+    let mut words = line.split(' ');
+    let mut command = Command::new(words.next().context("no program")?);
+    command.args(words).arg(file);
     Ok(command)
 }
 

@@ -101,6 +101,8 @@ pub enum Step {
     /// Drops the packets of a member's open peer connections. New connections work.
     SilenceConnections(Role),
     SilenceDns,
+    /// Drops the packets of the clients with [`Activity::Vanishing`], for good.
+    Vanish,
     Stop(Role),
     Kill(Role),
     Start(Role),
@@ -163,14 +165,22 @@ pub enum Route {
     Balancer,
     /// `etcd grpc-proxy`, in front of one member.
     Proxy(Role),
+    /// A proxy that passes on each HTTP/2 stream. It uses the other members while this one is down.
+    Http2(Program, Role),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Program {
+    Haproxy,
+    Nginx,
 }
 
 impl Route {
     /// Returns how many copies of a client there are. If chance would choose a client's member,
     /// one copy starts on each member.
-    pub const fn copies(self, members: usize) -> usize {
+    const fn copies(self, members: usize) -> usize {
         match self {
-            Self::Member(_) | Self::Proxy(_) => 1,
+            Self::Member(_) | Self::Proxy(_) | Self::Http2(..) => 1,
             Self::AllMembers | Self::Balancer => members,
         }
     }
@@ -199,11 +209,26 @@ pub enum Activity {
     },
     /// Repeats a put after a timeout, and then writes a newer value.
     Retries,
+    /// Writes, reads and watches values of 300 kB, and renews a lease on the same connection.
+    LargeValues,
+    /// Many clients have one quiet watch each.
+    Fleet,
+    /// Many clients watch the imports, until [`Step::Vanish`]. Their losses are not counted.
+    Vanishing,
     Nothing,
 }
 
+/// A member with 256 MiB has to borrow memory for this many connections.
+const FLEET_CLIENTS: usize = 900;
+const VANISHING_CLIENTS: usize = 300;
+/// The address of the clients that vanish.
+pub const VANISHING_HOST: &str = "127.0.0.3";
+
 /// The time between the requests of a client that sends any.
 pub const REQUEST_INTERVAL_MS: u64 = 500;
+/// A client with [`Activity::LargeValues`] sends this many requests at once, at this interval.
+pub const LARGE_SENDERS: usize = 6;
+pub const LARGE_INTERVAL_MS: u64 = 1500;
 /// How long a client with [`Activity::Retries`] waits for a put.
 pub const RETRY_TIMEOUT_MS: u64 = 1000;
 
@@ -214,19 +239,28 @@ impl Client {
             Activity::Watch {
                 requires_leader, ..
             } => requires_leader,
-            Activity::Replay | Activity::Nothing => false,
+            Activity::Replay | Activity::Fleet | Activity::Vanishing | Activity::Nothing => false,
             // The Go client's session renews the lease of a waiter.
             Activity::AwaitLock => self.library == Library::Go,
             Activity::Lease { .. } | Activity::HoldLock { .. } => true,
-            Activity::Requests { .. } | Activity::Retries => true,
+            Activity::Requests { .. } | Activity::Retries | Activity::LargeValues => true,
+        }
+    }
+
+    /// Returns how many instances of it run. Their figures are added.
+    pub const fn copies(self, members: usize) -> usize {
+        match self.activity {
+            Activity::Fleet => FLEET_CLIENTS,
+            Activity::Vanishing => VANISHING_CLIENTS,
+            _ => self.route.copies(members),
         }
     }
 
     /// Returns how many connections its copies have. Only the Go client connects to every endpoint.
     pub const fn connections(self, members: usize) -> usize {
         match (self.library, self.route) {
-            (Library::Go, Route::AllMembers) => members * self.route.copies(members),
-            _ => self.route.copies(members),
+            (Library::Go, Route::AllMembers) => members * self.copies(members),
+            _ => self.copies(members),
         }
     }
 
@@ -340,6 +374,7 @@ impl fmt::Display for Step {
             Self::ResetConnections(member) => write!(f, "reset the connections of {member}"),
             Self::SilenceConnections(member) => write!(f, "silence the connections of {member}"),
             Self::SilenceDns => write!(f, "silence DNS"),
+            Self::Vanish => write!(f, "let a host of clients vanish"),
             Self::Stop(member) => write!(f, "stop {member}"),
             Self::Kill(member) => write!(f, "kill {member}"),
             Self::Start(member) => write!(f, "start {member}"),
@@ -374,6 +409,8 @@ impl fmt::Display for Client {
             Route::AllMembers => write!(f, "all endpoints)"),
             Route::Balancer => write!(f, "load balancer)"),
             Route::Proxy(member) => write!(f, "grpc-proxy on {member})"),
+            Route::Http2(Program::Haproxy, member) => write!(f, "HAProxy on {member})"),
+            Route::Http2(Program::Nginx, member) => write!(f, "nginx on {member})"),
         }
     }
 }
@@ -400,6 +437,9 @@ impl fmt::Display for Activity {
             Self::AwaitLock => write!(f, "lock waiter"),
             Self::Requests { timeout_s } => write!(f, "requests with a timeout of {timeout_s} s"),
             Self::Retries => write!(f, "retried puts"),
+            Self::LargeValues => write!(f, "large values"),
+            Self::Fleet => write!(f, "fleet of {FLEET_CLIENTS} quiet watchers"),
+            Self::Vanishing => write!(f, "{VANISHING_CLIENTS} watchers that vanish"),
             Self::Nothing => write!(f, "idle client"),
         }
     }

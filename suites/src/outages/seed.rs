@@ -1,13 +1,15 @@
 //! Turns a seed into a scenario. The same seed always gives the same one.
 
 use super::scenario::{
-    Activity, Client, Cut, Distance, Library, Load, Role, Round, Route, Scenario, Security,
-    Setting, Step,
+    Activity, Client, Cut, Distance, Library, Load, Program, Role, Round, Route, Scenario,
+    Security, Setting, Step,
 };
 use crate::compat::Generator;
 use std::collections::BTreeSet;
 
 const CLIENTS_PER_ROUND: usize = 50;
+/// A multiple of this is about connections: proxies, large fleets and clients that vanish.
+const CONNECTIONS_SEEDS: u64 = 5;
 /// A seed gets further rounds while they fit into this time.
 const SEED_MS: u64 = 50_000;
 /// About how long the clients of a round need to start and to recover.
@@ -53,6 +55,9 @@ impl Dice {
 pub fn scenario(seed: u64) -> Scenario {
     let mut dice = Dice::new(seed);
     let setting = setting(&mut dice);
+    if seed.is_multiple_of(CONNECTIONS_SEEDS) {
+        return connections(&mut dice, setting);
+    }
 
     let mut rounds = vec![round(&mut dice, &setting)];
     for _ in 0..3 {
@@ -62,6 +67,90 @@ pub fn scenario(seed: u64) -> Scenario {
         }
     }
     Scenario { setting, rounds }
+}
+
+/// Restarts a member behind HTTP/2 proxies, and then one with a fleet. Finally, clients vanish.
+fn connections(dice: &mut Dice, mut setting: Setting) -> Scenario {
+    let victim = dice.pick(&[Role::LEADER, Role::FOLLOWER]);
+    let on_victim = Route::Member(victim);
+    let crowd = |activity| {
+        let crowd = Client {
+            activity,
+            library: Library::Go,
+            route: on_victim,
+        };
+        [ordinary_clients(on_victim), vec![crowd]].concat()
+    };
+    // etcd would need minutes for the logins of a fleet.
+    if setting.security == Security::Password {
+        setting.security = Security::Anonymous;
+    }
+
+    let mut proxied = Vec::new();
+    for route in [Program::Haproxy, Program::Nginx].map(|it| Route::Http2(it, victim)) {
+        proxied.extend(ordinary_clients(route));
+        proxied.push(Client {
+            activity: Activity::LargeValues,
+            library: Library::Go,
+            route,
+        });
+    }
+
+    let mut restart = || {
+        let end = dice.pick(&[Step::Stop(victim), Step::Kill(victim)]);
+        let downtime = dice.wait(&DOWNTIMES_S[..3]);
+        vec![
+            dice.wait(&[3, 4]),
+            Step::Fault,
+            end,
+            downtime,
+            Step::Start(victim),
+        ]
+    };
+    let [first, second] = [restart(), restart()];
+    let values = REPLAYED_VALUES;
+    let mut vanishing = vec![Step::Fault, Step::Vanish, Step::Import { values }];
+    vanishing.extend([Step::AwaitImport, dice.wait(&[3, 5])]);
+
+    let rounds = [
+        (proxied, first),
+        (crowd(Activity::Fleet), second),
+        (crowd(Activity::Vanishing), vanishing),
+    ];
+    let rounds = rounds.map(|(clients, steps)| Round {
+        leader: Some(dice.below(setting.members)),
+        victim,
+        load: Load::Clients(clients),
+        steps,
+    });
+    Scenario {
+        setting,
+        rounds: rounds.to_vec(),
+    }
+}
+
+/// Returns a few gRPC clients that watch, renew and write through one route.
+fn ordinary_clients(route: Route) -> Vec<Client> {
+    let activities = [
+        Activity::Watch {
+            is_busy: true,
+            requires_leader: false,
+        },
+        Activity::Lease {
+            ttl_s: 10,
+            is_slow: false,
+        },
+        Activity::Requests { timeout_s: 5 },
+        Activity::Nothing,
+    ];
+    let with = |library| {
+        activities.map(|activity| Client {
+            activity,
+            library,
+            route,
+        })
+    };
+    [with(Library::Go), with(Library::Grpcio)].concat()
 }
 
 fn planned_ms(rounds: &[Round]) -> u64 {
@@ -297,7 +386,8 @@ mod tests {
             kill the leader; wait|fill the volume|s; compact; cut|let follower 1 lead|\
             busy watch (Go, on the leader)|quiet watch that requires a leader (JSON, all|\
             watch from the past (Go, grpc-proxy|fast renewals (grpcio, load balancer)|\
-            slow renewals|lock holder|lock waiter|requests with|retried puts|idle client";
+            slow renewals|lock holder|lock waiter|requests with|retried puts|idle client|\
+            large values (Go, HAProxy|(grpcio, nginx|fleet of 900|that vanish|clients vanish";
         for part in expected.split('|') {
             assert!(text.contains(part), "{part}");
         }
@@ -328,7 +418,7 @@ mod tests {
     fn clients_of_an_outage_round_have_distinct_names() {
         for round in scenarios().flat_map(|scenario| scenario.rounds) {
             let names = BTreeSet::from_iter(round.clients().iter().map(Client::to_string));
-            assert_eq!(names.len(), CLIENTS_PER_ROUND);
+            assert_eq!(names.len(), round.clients().len());
         }
     }
 }

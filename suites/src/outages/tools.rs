@@ -31,6 +31,7 @@ impl Tools {
         packages::need("tc", "iproute2")?;
         packages::need("openssl", "openssl")?;
         packages::need("haproxy", "haproxy")?;
+        packages::need("nginx", "nginx")?;
 
         let oracle = etcd::oracle()?;
         Ok(Self {

@@ -3,7 +3,8 @@
 //! `docs/internals/benchmarking.md` gives the reasons for the margins.
 
 use super::scenario::{
-    Activity, Client, Cut, REQUEST_INTERVAL_MS, RETRY_TIMEOUT_MS, Round, Scenario, Step,
+    Activity, Client, Cut, LARGE_INTERVAL_MS, LARGE_SENDERS, REQUEST_INTERVAL_MS, RETRY_TIMEOUT_MS,
+    Round, Scenario, Step,
 };
 use anyhow::{Context, Result};
 use serde_json::Value;
@@ -100,7 +101,7 @@ fn reconnections(client: &Client, round: &Round, members: usize) -> u64 {
 
     let affected = match round.steps.contains(&Step::Cut(Cut::All)) {
         true => connections,
-        false => client.route.copies(members) as u64,
+        false => client.copies(members) as u64,
     };
     moves + affected * round.network_fault_ms() / HANDSHAKE_DELAY_MS
 }
@@ -114,10 +115,11 @@ fn limit(
     members: usize,
 ) -> Result<u64> {
     let theirs = figure(on_etcd, measure.name())?;
-    let copies = client.route.copies(members) as u64;
+    let copies = client.copies(members) as u64;
     let faults = round.faults() as u64;
     let interval_ms = match client.activity {
         Activity::Retries => RETRY_TIMEOUT_MS + REQUEST_INTERVAL_MS,
+        Activity::LargeValues => LARGE_INTERVAL_MS / LARGE_SENDERS as u64,
         _ => REQUEST_INTERVAL_MS,
     };
     // These are the requests of one copy, or the events of its watch, in the time that chance adds.
