@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 3e3a850c978949c5. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 94e78eb0bf84ee7e. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:

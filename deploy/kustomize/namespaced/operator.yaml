@@ -1,5 +1,5 @@
 # The operator for its own namespace only, with Roles instead of ClusterRoles.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 3e3a850c978949c5. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 94e78eb0bf84ee7e. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:

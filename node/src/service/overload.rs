@@ -96,7 +96,7 @@ pub(crate) enum Headroom {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Pressure {
     None,
-    /// The budgets for memory and the connection limit shrink, and borrowing connections are closed.
+    /// The budgets and the connection limit shrink, and borrowing connections are closed.
     Short,
     /// In addition, the state must not grow, and more connections are closed.
     Critical,

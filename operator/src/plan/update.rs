@@ -236,7 +236,7 @@ pub(super) fn resume(
     stop(facts, operation, update, *slot, *id, life, verdicts)
 }
 
-/// Returns whether a rolling update stops waiting for this voter, so that the cluster can be scaled.
+/// Returns whether a rolling update stops waiting for this voter, so that scaling can start.
 /// Either its pod does not fit, or it is beyond `spec.replicas` and lost or overdue.
 fn is_given_up(facts: &Facts, update: &Update, slot: Slot) -> bool {
     let is_lost = || {

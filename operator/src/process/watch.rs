@@ -227,8 +227,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns a client of a mock API server with a Service and two clusters, one of which cannot be
-    /// decoded.
+    /// Returns a client of a mock API server with a Service and two clusters, one of which cannot
+    /// be decoded.
     fn client() -> Client {
         let service = tower::service_fn(|request: http::Request<kube::client::Body>| async move {
             let cluster = |name: &str, replicas| {

@@ -113,7 +113,7 @@ impl<'a> Reader<'a> {
         self.block.get(self.at - 1).copied().map(usize::from)
     }
 
-    /// Reads an integer that starts in the low `bits` of a byte. As in h2, it has at most five bytes.
+    /// Reads an integer that starts in the low `bits` of a byte. h2 allows it five bytes.
     fn integer(&mut self, bits: u32) -> Option<usize> {
         let mask = (1 << bits) - 1;
         let mut value = self.byte()? & mask;

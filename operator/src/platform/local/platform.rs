@@ -352,7 +352,7 @@ impl Platform for Local {
                 Volume::of(&self.slot_dir(*slot)).mark_deleting(uid)
             }
             Step::ReleaseVolume { slot, uid } => Volume::of(&self.slot_dir(*slot)).release(uid),
-            // A directory has no size to change, there is no StatefulSet, and a process always stops.
+            // A directory has no size, there is no StatefulSet, and a process always stops.
             Step::ResizeVolume { .. }
             | Step::OrphanSlots
             | Step::RollBack

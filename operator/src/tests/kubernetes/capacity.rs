@@ -28,7 +28,7 @@ fn restart_all(around: &Around, token: usize) {
 fn restarted(around: &Around, token: usize) -> usize {
     let is_restarted = |pod: &Value| {
         let found = &pod["metadata"]["annotations"]["quorate.dev/restarted-at"];
-        *found == token.to_string() && pod["status"]["phase"] == "Running"
+        *found == json!(token.to_string()) && pod["status"]["phase"] == "Running"
     };
     let pods = around.api.store().all("pods").into_values();
     pods.filter(is_restarted).count()

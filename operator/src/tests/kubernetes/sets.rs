@@ -923,6 +923,35 @@ impl Around {
         }
     }
 
+    /// Stops or schedules a pod, and returns whether it is on a node afterward.
+    fn place(group: &mut Group, store: &mut Store, name: &str, pod: &mut Value) -> bool {
+        let slot = slot_of(name);
+        if !pod["metadata"]["deletionTimestamp"].is_null() {
+            if !group.stays(pod) {
+                store
+                    .objects
+                    .remove(&format!("{}/{name}", collection("pods")));
+                return false;
+            }
+            // By the operator's clock, a pod on a working node stops in time.
+            pod["metadata"]["deletionTimestamp"] = json!("2999-01-01T00:00:00Z");
+        }
+        // Like every other timestamp of this API server, this one lies in the operator's past.
+        if let Some(at) = pod.pointer_mut("/metadata/annotations/quorate.dev~1withdrawn-at") {
+            *at = json!(store.time());
+        }
+        if group.unscheduled.contains(&slot) && pod["status"]["podIP"].is_null() {
+            return false;
+        }
+        if pod["status"]["podIP"].is_null() && !has_place(store, group.places) {
+            pod["status"] = json!({"phase": "Pending", "conditions": [
+                    {"type": "PodScheduled", "status": "False", "message": "Insufficient cpu"}]});
+            store.put(&format!("{}/{name}", collection("pods")), pod.clone());
+            return false;
+        }
+        true
+    }
+
     fn kubelet(&self, store: &mut Store) {
         let mut group = self.group();
         let mut running = BTreeMap::new();
@@ -933,27 +962,7 @@ impl Around {
             if group.powerless.contains(&pod["metadata"]["uid"]) {
                 continue;
             }
-            if !pod["metadata"]["deletionTimestamp"].is_null() {
-                if !group.stays(&pod) {
-                    store
-                        .objects
-                        .remove(&format!("{}/{name}", collection("pods")));
-                    continue;
-                }
-                // By the operator's clock, a pod on a working node stops in time.
-                pod["metadata"]["deletionTimestamp"] = json!("2999-01-01T00:00:00Z");
-            }
-            // Like every other timestamp of this API server, this one lies in the operator's past.
-            if let Some(at) = pod.pointer_mut("/metadata/annotations/quorate.dev~1withdrawn-at") {
-                *at = json!(store.time());
-            }
-            if group.unscheduled.contains(&slot) && pod["status"]["podIP"].is_null() {
-                continue;
-            }
-            if pod["status"]["podIP"].is_null() && !has_place(store, group.places) {
-                pod["status"] = json!({"phase": "Pending", "conditions": [
-                    {"type": "PodScheduled", "status": "False", "message": "Insufficient cpu"}]});
-                store.put(&format!("{}/{name}", collection("pods")), pod);
+            if !Self::place(&mut group, store, &name, &mut pod) {
                 continue;
             }
             let claim = claims.get(&format!("data-{name}"));

@@ -661,10 +661,7 @@ impl World {
             }
             Step::StopSlot { slot, uid, asking } => {
                 self.ask_to_stop(*slot, *asking)?;
-                let life = self.lives.get_mut(slot);
-                if let Some(life) = life.filter(|life| format!("p{}", life.uid) == uid.0) {
-                    life.stopping.get_or_insert(UnixMs(self.now));
-                }
+                self.stop_life(*slot, &uid.0);
                 Ok(())
             }
             Step::LabelSlot { slot, role, .. } => {
@@ -679,8 +676,7 @@ impl World {
                 Ok(())
             }
             Step::AbandonSlot { slot, uid } => {
-                self.lives
-                    .retain(|at, life| at != slot || format!("p{}", life.uid) != uid.0);
+                (self.lives).retain(|at, it| at != slot || format!("p{}", it.uid) != uid.0);
                 Ok(())
             }
             Step::RestartSlot { slot, uid } => {
@@ -696,6 +692,13 @@ impl World {
         };
         self.settle();
         result
+    }
+
+    fn stop_life(&mut self, slot: Slot, uid: &str) {
+        let life = self.lives.get_mut(&slot);
+        if let Some(life) = life.filter(|life| format!("p{}", life.uid) == uid) {
+            life.stopping.get_or_insert(UnixMs(self.now));
+        }
     }
 
     fn set_slots(&mut self, count: u32) {

@@ -1,7 +1,7 @@
 //! The PodDisruptionBudget for the voters.
 //!
-//! The budget is an integer, never a percentage: the quorum of the voters. It rises before a learner
-//! is promoted, and counts a voter until it is removed (H37, H38).
+//! The budget is an integer, never a percentage: the quorum of the voters. It rises before a
+//! learner is promoted, and counts a voter until it is removed (H37, H38).
 
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;

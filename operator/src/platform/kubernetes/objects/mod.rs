@@ -48,7 +48,7 @@ pub struct Inputs<'a> {
     pub names: &'a Names,
     pub spec: &'a KvClusterSpec,
     pub epoch: u64,
-    /// The voters that the PodDisruptionBudget protects, including one that is about to be promoted.
+    /// The voters that the PodDisruptionBudget protects, including a learner that is ready.
     pub voters: u32,
     /// The quota that the members should have now. See `fit.rs`.
     pub quota_bytes: u64,

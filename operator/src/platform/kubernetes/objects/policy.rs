@@ -17,7 +17,7 @@ use crate::crd::RestoreSpec;
 
 /// Policies apply to the port of the DNS pod, which is 5353 on OpenShift.
 const DNS_PORTS: [u16; 2] = [53, 5353];
-/// Either set of labels identifies the operator's pod. The chart's `nameOverride` changes the first.
+/// Either set of labels identifies the operator's pod. `nameOverride` changes the first.
 const OPERATOR_LABELS: [&[(&str, &str)]; 2] = [
     &[("app.kubernetes.io/name", "quorate-operator")],
     &[
