@@ -4,10 +4,12 @@ use super::Entries;
 use anyhow::Result;
 use quorate_support::client::Client;
 use quorate_support::cluster::{Cluster, Server};
-use quorate_support::{http, shell};
+use quorate_support::{http, shell, wait};
 use serde_json::Value;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+const FAULT_TIMEOUT: Duration = Duration::from_secs(60);
 const BASE_PORT: u16 = 24_490;
 
 /// The entry name and the command line of each command, in execution order.
@@ -64,7 +66,7 @@ pub fn entries(program: &Path) -> Result<Entries> {
         first: &["node"],
         more: &[],
     };
-    let cluster = Cluster::start(&server, &shell::target().join("surface/members"), BASE_PORT)?;
+    let mut cluster = Cluster::start(&server, &shell::target().join("surface/members"), BASE_PORT)?;
     let client = Client {
         program: server.program,
         endpoint: cluster.endpoints(),
@@ -82,17 +84,45 @@ pub fn entries(program: &Path) -> Result<Entries> {
     for route in ROUTES {
         // Only the leader's status has every field, so all members are asked.
         for slot in 0..3 {
-            let url = format!("http://{}{route}", cluster.endpoint(slot));
-            let body = http::agent()
-                .get(url)
-                .call()?
-                .into_body()
-                .read_to_string()?;
-            let body = serde_json::from_str(&body).unwrap_or_default();
+            let body = get(&cluster, slot, route)?;
             fields(&format!("json GET {route} $"), &body, &mut entries);
         }
     }
+
+    add_faults(&mut cluster, client.program, &mut entries)?;
     Ok(entries)
+}
+
+/// Kills a member, and adds the fields of its fault. Otherwise, chance would decide whether a slow
+/// member shows them.
+fn add_faults(cluster: &mut Cluster, program: PathBuf, entries: &mut Entries) -> Result<()> {
+    cluster.kill(2);
+    let endpoint = cluster.endpoint(0);
+    let client = Client { program, endpoint };
+
+    wait::try_until("a fault in the status", FAULT_TIMEOUT, || {
+        let served = get(cluster, 0, "/status")?;
+        // The command fails until a leader has been elected.
+        let printed = client.json_with_input("status", b"").unwrap_or_default();
+        let faults = [
+            ("GET /status $", &served["health"]["faults"][0]),
+            ("quorate status $[]", &printed[0]["health"]["faults"][0]),
+        ];
+        for (name, fault) in faults {
+            fields(&format!("json {name}.health.faults[]"), fault, entries);
+        }
+        Ok(faults.iter().all(|(_, fault)| fault.is_object()))
+    })
+}
+
+fn get(cluster: &Cluster, slot: usize, route: &str) -> Result<Value> {
+    let url = format!("http://{}{route}", cluster.endpoint(slot));
+    let body = http::agent()
+        .get(url)
+        .call()?
+        .into_body()
+        .read_to_string()?;
+    Ok(serde_json::from_str(&body).unwrap_or_default())
 }
 
 fn fields(path: &str, value: &Value, entries: &mut Entries) {
