@@ -7,8 +7,9 @@ use pb::watch_request::RequestUnion::CreateRequest;
 use quorate_api::etcdserverpb as pb;
 
 const MIB: usize = 1 << 20;
-/// One connection's share of the memory for streams, on an empty member with 256 MiB.
-const STREAMS_SHARE: usize = 18 * MIB;
+/// One connection's share of the memory for streams, on an empty member with 256 MiB. It is half of
+/// a budget of 9 MiB that borrows half of the state's 116 MiB.
+const STREAMS_SHARE: usize = (9 * MIB + 116 * MIB / 2) / 2;
 
 /// Returns the first message on `stream`, or `None` if the call fails.
 fn response(client: &mut Http2, stream: u32) -> Option<Vec<u8>> {
