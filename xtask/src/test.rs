@@ -6,17 +6,21 @@
 
 use crate::{checks, tidy};
 use anyhow::{Context, Result, bail, ensure};
-use quorate_support::{shell, wait};
+use quorate_support::{effort, shell, wait};
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
 
 /// The directories of the packages whose tests depend on real time.
 const REAL_TIME: [&str; 3] = ["cli", "node/member", "node"];
 const SLOWEST: usize = 15;
 const SWEEPS: &str = "xtask/sweeps.txt";
+/// The time after which a test counts as hung. The longest sweep takes about two minutes.
+const TEST_TIMEOUT: Duration = Duration::from_mins(10);
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -40,6 +44,11 @@ struct Outcome {
     seconds: f64,
     /// The output of a test that did not pass.
     failure: Option<String>,
+}
+
+enum Event {
+    Started(String),
+    Finished(Outcome),
 }
 
 pub fn run(options: &Options) -> Result<()> {
@@ -155,17 +164,20 @@ fn run_suite(suite: &Suite, niceness: u8, threads: usize) -> Result<Vec<Outcome>
         .stdout(Stdio::piped())
         .spawn()
         .with_context(|| format!("cannot start the tests of {}", suite.name))?;
-    let mut outcomes = Vec::new();
-    for line in BufReader::new(child.stdout.take().context("no pipe")?).split(b'\n') {
-        let Some(outcome) = outcome(&suite.name, &String::from_utf8_lossy(&line?)) else {
-            continue;
-        };
-        if let Some(output) = &outcome.failure {
-            println!("FAILED {}\n{output}", outcome.name);
-        }
-        outcomes.push(outcome);
-    }
+
+    let output = BufReader::new(child.stdout.take().context("no pipe")?);
+    let (sender, lines) = mpsc::channel();
+    std::thread::spawn(move || {
+        let mut lines = output.split(b'\n').map_while(Result::ok);
+        lines.try_for_each(|line| sender.send(String::from_utf8_lossy(&line).into_owned()))
+    });
+
+    // An exhaustive sweep can take hours.
+    let timeout = effort::choose(TEST_TIMEOUT, Duration::MAX);
+    let outcomes = collect(&suite.name, &lines, timeout).inspect_err(|_| kill_tree(child.id()));
     let status = child.wait()?;
+    let outcomes = outcomes?;
+
     if !status.success() && outcomes.iter().all(|outcome| outcome.failure.is_none()) {
         bail!("the tests of {} exited with {status}", suite.name);
     }
@@ -179,19 +191,67 @@ fn run_suite(suite: &Suite, niceness: u8, threads: usize) -> Result<Vec<Outcome>
     Ok(outcomes)
 }
 
+/// Reads the output of a test binary until it ends. Fails if a test runs for longer than `timeout`.
+fn collect(suite: &str, lines: &Receiver<String>, timeout: Duration) -> Result<Vec<Outcome>> {
+    let mut outcomes = Vec::new();
+    let mut running: BTreeMap<String, Instant> = BTreeMap::new();
+    loop {
+        let oldest = running.iter().min_by_key(|(_, start)| **start);
+        let waited = oldest.map_or(Duration::ZERO, |(_, start)| start.elapsed());
+        let line = match lines.recv_timeout(timeout.saturating_sub(waited)) {
+            Ok(line) => line,
+            Err(RecvTimeoutError::Disconnected) => return Ok(outcomes),
+            Err(RecvTimeoutError::Timeout) => {
+                let name = oldest.map_or(suite, |(name, _)| name);
+                bail!("{name} has not finished after {timeout:?}, so it was stopped");
+            }
+        };
+
+        match event(suite, &line) {
+            Some(Event::Started(name)) => drop(running.insert(name, wait::now())),
+            Some(Event::Finished(outcome)) => {
+                if let Some(output) = &outcome.failure {
+                    println!("FAILED {}\n{output}", outcome.name);
+                }
+                running.remove(&outcome.name);
+                outcomes.push(outcome);
+            }
+            None => {}
+        }
+    }
+}
+
+/// Kills a process. On Linux, it also kills the processes that it has started.
+fn kill_tree(pid: u32) {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task"));
+    let threads = threads.into_iter().flatten().flatten();
+    let lists = threads.filter_map(|it| shell::read(&it.path().join("children")).ok());
+    let children = Vec::from_iter(lists).join(" ");
+
+    // This fails only if the process has already exited.
+    let _ = shell::signal(pid, "KILL");
+    let children = children.split_whitespace().filter_map(|it| it.parse().ok());
+    children.for_each(kill_tree);
+}
+
 /// Reads one event of the test harness. A test that is ignored counts as failed.
-fn outcome(suite: &str, line: &str) -> Option<Outcome> {
+fn event(suite: &str, line: &str) -> Option<Event> {
     let event: Value = serde_json::from_str(line).ok()?;
     let kind = event["event"]
         .as_str()
         .filter(|_| event["type"] == "test")?;
-    // `timeout` only reports that a test is still running after a minute.
-    let is_finished = !matches!(kind, "started" | "timeout");
-    is_finished.then(|| Outcome {
-        name: format!("{suite}: {}", event["name"].as_str().unwrap_or_default()),
-        seconds: event["exec_time"].as_f64().unwrap_or_default(),
-        failure: (kind != "ok").then(|| event["stdout"].as_str().unwrap_or(kind).to_owned()),
-    })
+    let name = format!("{suite}: {}", event["name"].as_str().unwrap_or_default());
+
+    match kind {
+        "started" => Some(Event::Started(name)),
+        // This only reports that a test is still running after a minute.
+        "timeout" => None,
+        _ => Some(Event::Finished(Outcome {
+            name,
+            seconds: event["exec_time"].as_f64().unwrap_or_default(),
+            failure: (kind != "ok").then(|| event["stdout"].as_str().unwrap_or(kind).to_owned()),
+        })),
+    }
 }
 
 fn report(outcomes: &mut [Outcome]) -> Result<()> {
@@ -239,8 +299,23 @@ mod tests {
     }
 
     #[test]
+    fn hung_test_fails_with_its_name() {
+        let (sender, lines) = mpsc::channel();
+        for (name, event) in [("quick", "started"), ("stuck", "started"), ("quick", "ok")] {
+            let line = format!(r#"{{"type":"test","name":"{name}","event":"{event}"}}"#);
+            sender.send(line).unwrap();
+        }
+
+        let error = collect("kv", &lines, Duration::ZERO).unwrap_err();
+        assert!(error.to_string().starts_with("kv: stuck has not finished"));
+    }
+
+    #[test]
     fn test_runner_skips_progress_events_and_fails_ignored_tests() {
-        let read = |fields: &str| outcome("kv", &format!(r#"{{"name":"a",{fields}}}"#));
+        let read = |fields: &str| match event("kv", &format!(r#"{{"name":"a",{fields}}}"#))? {
+            Event::Started(_) => None,
+            Event::Finished(outcome) => Some(outcome),
+        };
         let failure = |fields| read(fields).unwrap().failure;
         assert_eq!(read(r#""type":"test","event":"started""#), None);
         assert_eq!(read(r#""type":"test","event":"timeout""#), None);
