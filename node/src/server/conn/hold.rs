@@ -48,11 +48,13 @@ pub async fn hold(
 /// Waits until a connection should close gracefully, so that its next call goes to another member.
 /// `quorum_use` is canceled by the connection's first call that needs a quorum.
 pub fn must_move(context: &Context, quorum_use: CancellationToken) -> impl Future<Output = ()> {
+    // The state is read now, because requests can be served before the future is first polled.
     let mut states = context.service.watch_serving();
+    let mut state = *states.borrow_and_update();
+
     async move {
         let mut has_changed = false;
         loop {
-            let state = *states.borrow_and_update();
             let clients = context.clients(state);
             // Only calls that need a quorum suffer in these states, also on a later connection.
             let is_slow = matches!(state.0, Serving::Behind | Serving::CutOff);
@@ -67,6 +69,7 @@ pub fn must_move(context: &Context, quorum_use: CancellationToken) -> impl Futur
                     Err(_) => return,
                 },
             }
+            state = *states.borrow_and_update();
         }
     }
 }

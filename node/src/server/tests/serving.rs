@@ -1,9 +1,13 @@
 //! Tests how the client port treats connections and calls in each serving state.
 
 use super::grpc::{channel, put};
-use super::{Served, http, service};
+use super::{DESCRIPTORS, Served, http, service};
+use crate::config::NodeConfig;
+use crate::server::conn::hold::must_move;
+use crate::server::{Config, Context};
 use crate::service::{Terms, Watch, WatchPayload, errors};
 use bytes::{BufMut, Bytes};
+use futures_util::FutureExt;
 use futures_util::stream::{self, Stream, StreamExt};
 use h2::Reason;
 use h2::client::SendRequest;
@@ -13,12 +17,14 @@ use quorate_api::etcdserverpb as pb;
 use quorate_api::etcdserverpb::watch_request::RequestUnion;
 use quorate_kv::{Interval, Revision};
 use quorate_member::testing::solo::Solo;
+use quorate_member::tls::Ports;
 use quorate_member::{CatchUp, Serving};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
 fn enter(served: &Served, state: Serving) {
@@ -147,6 +153,21 @@ async fn member_keeps_its_clients_if_redirecting_is_turned_off() {
     assert_eq!(error.code(), tonic::Code::Unavailable);
     let found = kv.range(read(true)).await.unwrap().into_inner();
     assert_eq!(found.kvs[0].value, "1");
+}
+
+#[test]
+fn connection_moves_if_the_state_changes_during_its_first_request() {
+    let solo = Solo::joined();
+    let config = Config::of(&NodeConfig::managed("solo", "unused"), DESCRIPTORS);
+    let service = service(&solo, None, |_| {});
+    let context = Context::new(config, service, Ports::default(), CancellationToken::new());
+
+    let earlier = must_move(&context, CancellationToken::new());
+    solo.change(|it| it.serving = Serving::Out);
+    let later = must_move(&context, CancellationToken::new());
+
+    assert_eq!(earlier.now_or_never(), Some(()));
+    assert_eq!(later.now_or_never(), None);
 }
 
 #[tokio::test]
