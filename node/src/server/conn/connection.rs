@@ -314,8 +314,8 @@ pub async fn collect(
         Ok(bytes_max)
     };
     let received = receive(connection, headers, &mut body, check).await;
-    if let (Err(BodyError::TooLarge { .. }), Either::Left(rest)) = (&received, body) {
-        tokio::spawn(discard(rest));
+    if let Err(BodyError::TooLarge { .. }) = &received {
+        tokio::spawn(discard(body));
     }
     received.map(|(bytes, held)| (bytes, Some(held)))
 }

@@ -209,7 +209,8 @@ impl ConnectionLimit {
 
     /// Evicts a few connections to free memory. Down to `fitting`, those of any client can go.
     pub fn shed(&self, fitting: usize) {
-        let open = self.taken.lock().len();
+        let stays = |it: &&Arc<Occupant>| !it.is_evicted.load(Ordering::Relaxed);
+        let open = self.taken.lock().values().filter(stays).count();
         let batch = open / EVICTION_DIVISOR + open.saturating_sub(fitting) / EXCESS_DIVISOR + 1;
         let ranked = self.first_to_go(self.permits_max.min(fitting), batch);
         for (closed, (rank, occupant)) in ranked.into_iter().enumerate() {
@@ -437,10 +438,11 @@ mod tests {
             open.push(permit);
         }
 
+        // The evicted connections are slow to close.
         for _ in 0..100 {
             permits.shed(20);
-            open.retain(|permit| !permit.abortion().is_cancelled());
         }
+        open.retain(|permit| !permit.abortion().is_cancelled());
         assert_eq!(open.len(), 20);
     }
 

@@ -164,9 +164,9 @@ async fn hold_back(connection: &Connection, body: &mut Pieces, whole: &mut Block
     Unreceived::NoRoom
 }
 
-/// Reads the rest of a rejected HTTP/1 body. Closing the connection would reset it, and a client
-/// that first sends its whole request would never read the response.
-pub async fn discard(mut body: Incoming) {
+/// Reads the rest of a rejected body. Dropping it would reset the connection or the stream, and a
+/// client that first sends its whole request would never read the response.
+pub async fn discard(mut body: Pieces) {
     let began = Instant::now();
     let mut bytes = 0;
     while bytes < DISCARDED_BYTES_MAX

@@ -2,8 +2,9 @@
 
 use super::grpc::{channel, put};
 use super::limits::{metric, wait_for};
-use super::{Served, http, service};
+use super::{Served, http, service, service_with_clock};
 use crate::client_host::Host;
+use crate::service::budget::tests::ManualTimers;
 use crate::service::{Client, Headroom, Password, Service, Terms, errors};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt, poll};
@@ -116,6 +117,29 @@ async fn small_write_is_applied_before_the_large_ones_that_wait() {
     assert_eq!(revision.0, 2);
     drop(window);
     futures_util::future::try_join_all(large).await.unwrap();
+}
+
+#[tokio::test]
+async fn queued_write_fails_only_after_a_timeout_in_which_none_is_applied() {
+    let solo = Solo::joined();
+    let expiry = tokio::sync::watch::Sender::new(0);
+    let clock = Arc::new(ManualTimers(expiry.clone()));
+    let service = service_with_clock(&solo, None, clock, |config| {
+        config.limits = Limits::of_memory(256 * MIB);
+    });
+    let client = connect(&service, "writer");
+    let call = client.call(Terms::default());
+
+    let _window = client.shares.writes.hold(1 << 20).unwrap();
+    let mut large = Box::pin(call.put(Put::new("large", vec![0; 60_000])));
+    assert!(poll!(&mut large).is_pending());
+
+    call.put(Put::new("small", "v")).await.unwrap();
+    expiry.send_replace(0);
+    assert!(poll!(&mut large).is_pending());
+
+    expiry.send_replace(0);
+    assert_eq!(large.await.err(), Some(errors::TOO_MANY_REQUESTS));
 }
 
 #[tokio::test]

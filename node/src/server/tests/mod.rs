@@ -17,6 +17,7 @@ use super::{Config, Running, serve};
 use crate::config::{HotSettings, NodeConfig};
 use crate::service::{self, Service};
 use crate::settings::Settings;
+use quorate_base::env::Clock;
 use quorate_base::env::real::SystemClock;
 use quorate_base::env::sim::Tape;
 use quorate_member::metrics::Metrics;
@@ -36,6 +37,15 @@ fn service(
     file: Option<PathBuf>,
     change: impl FnOnce(&mut service::Config),
 ) -> Arc<Service> {
+    service_with_clock(solo, file, Arc::new(SystemClock::new()), change)
+}
+
+fn service_with_clock(
+    solo: &Solo,
+    file: Option<PathBuf>,
+    clock: Arc<dyn Clock>,
+    change: impl FnOnce(&mut service::Config),
+) -> Arc<Service> {
     let mut config = service::Config::of(
         &NodeConfig::managed("solo", "unused"),
         quorate_member::Limits::default(),
@@ -43,7 +53,6 @@ fn service(
     config.limits.threads = 2;
     change(&mut config);
     let handle = solo.handle.clone();
-    let clock = Arc::new(SystemClock::new());
     let metrics = Arc::new(Metrics::default());
     let settings = Settings::open(HotSettings::default(), file, &metrics.server).unwrap();
     Service::new(

@@ -14,7 +14,7 @@ mod queue;
 mod rule;
 mod stalls;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod waiting;
 
 pub(crate) use party::{Account, Accounts, ClientName, Party};

@@ -198,7 +198,7 @@ async fn later_memory_reservations_do_not_starve_the_first_waiter() {
 }
 
 /// A clock whose timers all expire whenever the test sets the time, in seconds.
-struct ManualTimers(tokio::sync::watch::Sender<u64>);
+pub(crate) struct ManualTimers(pub(crate) tokio::sync::watch::Sender<u64>);
 
 impl Clock for ManualTimers {
     fn monotonic_ns(&self) -> u64 {
