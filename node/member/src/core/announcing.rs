@@ -4,13 +4,19 @@
 //! clients is waiting for a write or is watching, and within milliseconds otherwise. To Raft, the
 //! delay looks like network latency.
 
-use crate::core::batching::RUN_GAP_US;
 use crate::peer::PeerMessage;
 use quorate_raft::{Envelope, Message, mark};
 use std::collections::BTreeMap;
 
+/// A burst is a run of this many batches of proposals, with gaps of at most this time.
+const RUN_BATCHES_MIN: u64 = 16;
+const RUN_GAP_US: u64 = 5000;
+
 #[derive(Default)]
 pub struct Announcing {
+    /// The number of batches in the current run, and when the last one was proposed.
+    run: u64,
+    proposed_us: u64,
     held: BTreeMap<u64, PeerMessage>,
     /// When the delayed commit notifications are sent. It stays set throughout a write burst.
     due_us: Option<u64>,
@@ -19,6 +25,17 @@ pub struct Announcing {
 }
 
 impl Announcing {
+    pub fn note_batch(&mut self, now_us: u64) {
+        let is_close = now_us <= self.proposed_us + RUN_GAP_US;
+        self.run = if is_close { self.run + 1 } else { 0 };
+        self.proposed_us = now_us;
+    }
+
+    /// Returns whether another batch is likely to follow in a moment.
+    pub fn is_in_burst(&self, now_us: u64) -> bool {
+        self.run >= RUN_BATCHES_MIN && now_us <= self.proposed_us + RUN_GAP_US
+    }
+
     pub fn tell_at_once(&mut self, follower: u64, now_us: u64, for_us: u64) {
         self.eager_until_us.retain(|_, until_us| *until_us > now_us);
         let until_us = self.eager_until_us.entry(follower).or_default();

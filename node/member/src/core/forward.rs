@@ -157,20 +157,11 @@ impl Core {
     }
 
     pub(super) fn propose_batch(&mut self) {
-        let waiting = self.forwarded.len() + self.proposals.unsent_len();
-        if !self
-            .batching
-            .is_due(waiting, self.raft.commit(), self.time.us())
-        {
-            mark!("proposal: waits for the batch before it", waiting > 0);
-            return;
-        }
         let before = self.raft.last();
         self.propose_forwarded();
         self.propose_unsent();
         if self.raft.last() != before {
-            self.batching
-                .proposed(self.raft.last().index, waiting, self.time.us());
+            self.announcing.note_batch(self.time.us());
         }
     }
 

@@ -18,7 +18,6 @@
 mod announcing;
 mod apply;
 mod backlog;
-mod batching;
 mod calls;
 mod catch_up;
 mod changes;
@@ -61,7 +60,6 @@ use crate::config::Comparing;
 use crate::core::announcing::Announcing;
 use crate::core::apply::ApplyState;
 use crate::core::backlog::Backlog;
-use crate::core::batching::Batching;
 use crate::core::calls::Calls;
 use crate::core::comparison::Comparison;
 use crate::core::dispute::Dispute;
@@ -160,7 +158,6 @@ pub struct Core {
     /// The term that this member led last, and the tickets that it accepted from each follower.
     accepted: (Term, BTreeMap<u64, Accepted>),
     own: OwnProposals,
-    batching: Batching,
     reads: Reads,
     calls: Calls,
     leases: Leases,
@@ -230,7 +227,6 @@ impl Core {
             forwarded: Forwarded::default(),
             accepted: Default::default(),
             own: OwnProposals::new(first),
-            batching: Batching::default(),
             reads: Reads::new(first),
             calls: Calls::new(first),
             leases: Leases::default(),
@@ -432,7 +428,6 @@ impl Core {
     /// Returns when the event loop must run next, apart from ticks, even if no input arrives.
     pub fn due_us(&self) -> Option<u64> {
         let due = [
-            self.batching.due_us(),
             self.announcing.due_us(),
             self.leases.due_us(),
             self.failover.as_ref().and_then(Failover::due_us),
@@ -509,7 +504,6 @@ impl Core {
         if self.leads() {
             self.propose_batch();
         } else {
-            self.batching = Batching::default();
             self.refuse_forwarded();
             self.forward_unsent();
         }

@@ -94,7 +94,7 @@ impl Core {
     pub fn take_effects(&mut self) -> Effects {
         self.answer_inquiries();
         self.leases.settle(self.raft.term());
-        let is_in_burst = self.leads() && self.batching.is_in_burst(self.time.us());
+        let is_in_burst = self.leads() && self.announcing.is_in_burst(self.time.us());
         self.announcing
             .sift(&mut self.effects.send, is_in_burst, self.time.us());
         if self.is_cut_off() {

@@ -56,10 +56,6 @@ impl Proposals {
         self.all.contains_key(&counter)
     }
 
-    pub fn unsent_len(&self) -> usize {
-        self.unsent.len()
-    }
-
     pub fn has_unsent(&self) -> bool {
         !self.unsent.is_empty()
     }
@@ -238,10 +234,6 @@ pub struct Forwarded {
 impl Forwarded {
     pub fn has_room(&self, bytes_max: usize) -> bool {
         self.waiting.len() < PROPOSALS_MAX && self.bytes < bytes_max
-    }
-
-    pub fn len(&self) -> usize {
-        self.waiting.len()
     }
 
     pub fn is_empty(&self) -> bool {

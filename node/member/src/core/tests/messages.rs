@@ -176,6 +176,20 @@ fn write(lone: &mut TestCore) -> Vec<u64> {
 }
 
 #[test]
+fn write_is_appended_while_the_previous_one_is_not_committed() {
+    let mut lone = TestCore::elected();
+    acknowledge(&mut lone);
+    write(&mut lone);
+
+    for _ in 0..3 {
+        let before = lone.core.raft.last().index;
+        let _answer = lone.propose(b"v");
+        lone.turn();
+        assert_eq!(lone.core.raft.last().index.0, before.0 + 1);
+    }
+}
+
+#[test]
 fn write_burst_delays_commit_notices_to_followers_without_watchers() {
     let mut lone = TestCore::elected();
     let peers = lone.peers.clone();
