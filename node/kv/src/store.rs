@@ -194,6 +194,11 @@ impl Store {
         self.digest.0
     }
 
+    /// Returns the revision of the last compaction of the whole store.
+    pub fn compact_revision(&self) -> Revision {
+        Revision(self.shared.state.read().compacted)
+    }
+
     /// Returns a handle that other threads can use to read while commands are applied.
     pub fn reader(&self) -> Reader {
         Reader::new(Arc::clone(&self.shared))

@@ -25,9 +25,16 @@ impl Driver {
             }
             since_ns = now_ns;
         };
+        let compacted = self.core.store().compact_revision();
         let applied = self.core.apply(&mut on_applied);
         let more = applied.map_err(|fatal| Ended::Failed(fatal.to_string()))?;
         self.shared.applied.notify_one();
+        if self.core.store().compact_revision() != compacted
+            && let Some(compactor) = self.background.first()
+        {
+            compactor.wake();
+        }
+
         let took_ms = (self.shared.clock.monotonic_ns() - began_ns) / 1_000_000;
         if took_ms > self.core.config().slow_apply_ms {
             tracing::warn!(

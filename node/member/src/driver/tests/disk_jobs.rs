@@ -5,6 +5,7 @@
 use super::install::{driver_with, member, open, running, state, wal};
 use crate::auto_compaction::tests::HandClock;
 use crate::core::tests::fixture::{entry, put};
+use crate::driver::background::BackgroundThread;
 use crate::driver::disk::{DiskJob, DiskThread, Owner};
 use crate::driver::event::Event;
 use crate::driver::room::MessageBudget;
@@ -12,6 +13,7 @@ use crate::driver::{Driver, Ended};
 use crate::lifecycle::genesis::NewMember;
 use crate::peer::PeerMessage;
 use quorate_base::env::sim::SimDisk;
+use quorate_kv::{Command, Compact, Op, RequestId, Revision};
 use quorate_raft::{
     Entry, EntryId, Envelope, HardState, LogIndex, MemberId, Message, Persist, PersistId, Term,
 };
@@ -66,6 +68,10 @@ fn replaced(new: &NewMember) -> Event {
 }
 
 fn replaced_by(new: &NewMember, value: &[u8]) -> Event {
+    committed(new, appended(2, value).collect())
+}
+
+fn committed(new: &NewMember, entries: Vec<Entry>) -> Event {
     let leader = new.member_id ^ 1;
     let envelope = Envelope {
         from: MemberId(leader),
@@ -73,7 +79,7 @@ fn replaced_by(new: &NewMember, value: &[u8]) -> Event {
         term: Term(2),
         message: Message::Append {
             prev: id(1, 1),
-            entries: appended(2, value).collect(),
+            entries,
             commit: LogIndex(LAST),
         },
     };
@@ -218,4 +224,36 @@ fn f12_revision_log_that_exceeds_a_quota_does_not_count_as_a_hung_disk() {
     let log = driver.core.store().log();
     assert_eq!(log.flush_step().unwrap(), Flushed::Worked);
     assert_eq!(log.synced(), id(2, LAST));
+}
+
+#[test]
+fn applied_compaction_wakes_the_compactor() {
+    let new = member();
+    let (mut driver, mut owner, clock) = started(&deposed(&new), &new);
+    let (stepped, steps) = std::sync::mpsc::channel();
+    let step = move || stepped.send(()).ok().map(|()| Duration::from_hours(1));
+    driver.background = vec![BackgroundThread::start("compaction", step).unwrap()];
+    steps.recv().unwrap();
+
+    let compact = Op::Compact(Compact {
+        revision: Revision(2),
+        physical: false,
+    });
+    let request = RequestId {
+        member: 2,
+        counter: LAST,
+    };
+    let mut entries = Vec::from_iter(appended(2, b"x").take(2));
+    entries.push(entry(2, LAST, &Command::new(request, compact).encode()));
+
+    let mut batch = vec![committed(&new, entries)];
+    let mut jobs = Vec::new();
+    for _ in 0..4 {
+        clock.advance(TICK);
+        driver.turn(&mut batch).unwrap();
+        owner.queue.wait_and_drain(&mut jobs, Duration::ZERO);
+        owner.carry_out(&mut jobs).unwrap();
+        (driver.shared.turns.inbox).wait_and_drain(&mut batch, Duration::ZERO);
+    }
+    steps.recv_timeout(Duration::from_secs(60)).unwrap();
 }
