@@ -3,11 +3,12 @@
 //! Applying a command creates no events. Consumers read them from the revision log when they need
 //! them. This module must not know about watchers or streams.
 
+use super::changed::Changed;
 use super::error::Error;
 use super::index::{Version, Want};
 use super::journal::Written;
 use super::listing::Events;
-use super::range::Found;
+use super::range::{Found, load_all};
 use super::reader::Reader;
 use super::state::{CHUNK_ENTRIES, ResponsePin, Shared, State};
 use super::types::{Interval, KeyValue, LeaseId, Revision};
@@ -73,6 +74,8 @@ pub struct Cursor {
     pinned: i64,
     /// If set, the cursor skips revisions that do not affect this keyspace.
     keyspace: Option<Arc<str>>,
+    /// What [`Cursor::narrow`] has found.
+    changed: Changed,
 }
 
 impl Reader {
@@ -116,6 +119,7 @@ impl Cursor {
             revision,
             pinned,
             keyspace: None,
+            changed: Changed::default(),
         }
     }
 
@@ -133,15 +137,13 @@ impl Cursor {
         Revision(self.revision)
     }
 
-    /// Steps over the revisions up to `last` that do not touch `key`.
-    pub fn skip_to(&mut self, key: &[u8], last: Revision) {
-        let state = self.shared.state.read();
-        let next = state
-            .index
-            .get(key)
-            .and_then(|entry| entry.since(self.revision + 1).next());
-        let untouched = next.map_or(last.0, |version| version.main - 1);
-        self.revision = untouched.min(last.0).min(state.revision).max(self.revision);
+    /// Lets [`Cursor::advance`] step over the revisions that do not touch `interval`, unless very
+    /// many do. Returns how far that holds: up to `last`, or through the next `count` changes.
+    pub fn narrow(&mut self, interval: &Interval, last: Revision, count: usize) -> Revision {
+        let found = Changed::search(&self.shared, interval, (self.revision, last.0), count);
+        let last = found.as_ref().map_or(last, |it| Revision(it.last));
+        self.changed = found.unwrap_or_default();
+        last
     }
 
     /// Moves to the next revision that has writes, but not beyond `last`. Returns false if there is
@@ -150,9 +152,12 @@ impl Cursor {
     pub fn advance(&mut self, last: Revision) -> bool {
         let state = self.shared.state.read();
         let last = last.0.min(state.revision);
+        let unchanged = self.changed.unchanged_through(self.revision);
+        self.revision = unchanged.min(last).max(self.revision);
         if self.revision >= last {
             return false;
         }
+
         let Some(keyspace) = &self.keyspace else {
             let next = state.journal.since(self.revision + 1, 0).next();
             self.revision = next.map_or(last, |written| written.main.min(last));
@@ -255,25 +260,42 @@ impl Cursor {
         self.previous(event).map_or(0, bytes)
     }
 
-    /// Sets `prev_kv` to the key's state before an event of the current revision.
-    pub fn add_previous(&self, event: &mut Event) -> Result<(), Error> {
-        // Pin the revision log first, so that the record location from the index stays readable.
+    /// Sets `prev_kv` to each key's state before its event. The events must be from revisions that
+    /// the cursor has not released.
+    pub fn add_previous(&self, events: &mut [Event]) -> Result<(), Error> {
+        // Pin the revision log first, so that the record locations from the index stay readable.
         let pin = self.shared.log.pin();
-        let read = |version| Found::new(event.kv.key.clone(), version).read(&pin);
-        event.prev_kv = self.previous(event).map(read).transpose()?;
+        let with_previous = events.iter_mut().filter_map(|event| {
+            let found = Found::new(event.kv.key.clone(), self.previous(event)?);
+            Some((event, found))
+        });
+        let (events, mut found): (Vec<_>, Vec<_>) = with_previous.unzip();
+
+        load_all(&pin, &mut found)?;
+        for (event, found) in events.into_iter().zip(found) {
+            event.prev_kv = Some(found.into_kv(true));
+        }
         Ok(())
     }
 
+    /// Like [`Cursor::add_previous`], but returns false instead of waiting for the disk or failing.
+    pub fn add_cached_previous(&self, event: &mut Event) -> bool {
+        let pin = self.shared.log.pin();
+        let Some(version) = self.previous(event) else {
+            return true;
+        };
+
+        event.prev_kv = Found::new(event.kv.key.clone(), version).read_cached(&pin);
+        event.prev_kv.is_some()
+    }
+
     fn previous(&self, event: &Event) -> Option<Version> {
-        if event.kv.create_revision.0 == self.revision || self.revision <= self.pinned {
+        let revision = event.kv.mod_revision.0;
+        if event.kv.create_revision.0 == revision || revision <= self.pinned {
             return None;
         }
         let state = self.shared.state.read();
-        state
-            .index
-            .get(&event.kv.key)?
-            .at(self.revision - 1)
-            .copied()
+        state.index.get(&event.kv.key)?.at(revision - 1).copied()
     }
 
     /// Allows compaction to remove the revisions that this cursor has already read.

@@ -49,6 +49,7 @@ mod authors;
 mod backup;
 mod browse;
 mod change;
+mod changed;
 pub mod command;
 mod compactor;
 pub mod copies;

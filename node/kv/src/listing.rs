@@ -219,8 +219,8 @@ impl Events {
                 self.sub += 1;
                 flow
             })?;
-            for event in events.iter_mut().filter(|_| prev_kv) {
-                cursor.add_previous(event)?;
+            if prev_kv {
+                cursor.add_previous(&mut events)?;
             }
             Ok(events)
         })

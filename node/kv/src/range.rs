@@ -76,9 +76,10 @@ impl Found {
         }
     }
 
-    pub(super) fn read(mut self, pin: &Pin) -> Result<KeyValue, revision_log::Error> {
-        self.load(pin)?;
-        Ok(self.into_kv(true))
+    pub(super) fn read_cached(mut self, pin: &Pin) -> Option<KeyValue> {
+        let stored = pin.read_cached(self.version.location)?;
+        self.record = Some(content(&stored, &self.version));
+        Some(self.into_kv(true))
     }
 }
 

@@ -356,11 +356,9 @@ fn compare_events(reader: &Reader, revision: i64) {
         Write::Range(range) => cursor.expand(&range, &all, |event| whole.push(event)),
     };
     cursor.writes(visit).expect("the pinned state is readable");
-    whole.iter_mut().for_each(|event| {
-        cursor
-            .add_previous(event)
-            .expect("the pinned state is readable")
-    });
+    cursor
+        .add_previous(&mut whole)
+        .expect("the pinned state is readable");
     let mut events = cursor.events(all);
     let pieces = std::iter::repeat_with(|| {
         events

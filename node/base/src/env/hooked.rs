@@ -44,6 +44,14 @@ pub trait Hooks: Send + Sync + 'static {
         run: impl FnOnce() -> io::Result<T>,
     ) -> io::Result<T>;
 
+    /// Returns whether the page cache has the files.
+    fn is_cached(&self) -> bool {
+        true
+    }
+
+    /// Runs before each read that may wait for the device.
+    fn before_read(&self) {}
+
     /// Returns the space that the disk reports.
     fn space(&self, disk: &dyn Disk) -> io::Result<Space> {
         disk.space()
@@ -136,7 +144,12 @@ impl<H: Hooks> HookedFile<H> {
 
 impl<H: Hooks> File for HookedFile<H> {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.hooks.before_read();
         self.file.read_at(buf, offset)
+    }
+
+    fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> bool {
+        self.hooks.is_cached() && self.file.read_cached_at(buf, offset)
     }
 
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {

@@ -208,6 +208,9 @@ pub trait File: Send + Sync {
     /// Reads at `offset` and returns the number of bytes read. Only 0 means end of file, and a
     /// short read does not.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
+    /// Fills `buf` from the page cache. If that fails, it returns false, and the device starts to
+    /// read the range in the background. Where that is not supported, it waits for the device.
+    fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> bool;
     /// Writes all of `buf`, growing the file when needed.
     ///
     /// # Errors

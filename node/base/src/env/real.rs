@@ -310,6 +310,11 @@ impl File for RealFile {
         self.file.read_at(buf, offset)
     }
 
+    fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> bool {
+        let read = platform::read_cached(&self.file, buf, offset);
+        read.unwrap_or_else(|_| self.file.read_exact_at(buf, offset).is_ok())
+    }
+
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
         self.file.write_all_at(buf, offset)
     }

@@ -31,6 +31,8 @@ pub enum Want {
     All,
     /// Keys that have existed at this revision or a later one.
     LiveSince(i64),
+    /// Keys that have a version above this revision.
+    ChangedAfter(i64),
     /// Keys that have something to compact.
     Stale,
 }
@@ -409,6 +411,11 @@ impl Subtree {
             Want::LiveSince(revision) => {
                 let had_live = self.counts.live > 0 && deletion.is_none_or(|it| it.main > revision);
                 had_live || self.newest > revision
+            }
+            Want::ChangedAfter(revision) => {
+                let is_deleted =
+                    self.counts.live > 0 && deletion.is_some_and(|it| it.main > revision);
+                is_deleted || self.newest > revision
             }
             Want::Stale => self.counts.stale > 0 || deletion.is_some(),
         }

@@ -3,6 +3,7 @@
 mod credentials;
 mod lineages;
 mod moves;
+mod replay;
 
 use crate::large_delete::open;
 use bytes::Bytes;

@@ -1,15 +1,17 @@
 //! Slowly rereads everything that a start would read, to find damage while other copies are intact.
 //!
+//! Before its first pass, it fills the page cache, at the pace of other background work.
+//!
 //! It rewrites a damaged copy of a small file at once. `values.rs` repairs the revision log, and
 //! the disk thread releases a damaged segment of the write-ahead log.
 
 use crate::driver::Driver;
 use crate::driver::disk::DiskJob;
 use crate::driver::inbox::Inbox;
+use crate::driver::shared::Shared;
 use crate::metrics::Metrics;
-use quorate_base::env::Clock;
 use quorate_base::env::locks::Mutex;
-use quorate_storage::revision_log::{Scrubbed, Scrubber};
+use quorate_storage::revision_log::{Scrubbed, Scrubber, Warmer};
 use quorate_storage::wal::WalScrubber;
 use quorate_storage::{FeatureLevelWriter, PeersSeen};
 use std::sync::Arc;
@@ -27,18 +29,20 @@ const IDLE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy)]
 enum Stage {
+    Warming,
     History,
     Wal,
     Resting { until: Duration },
 }
 
 pub struct Scrub {
+    warmer: Warmer,
     history: Scrubber,
     wal: WalScrubber,
     disk_jobs: Inbox<DiskJob>,
     identity: FeatureLevelWriter,
     peers: Arc<Mutex<PeersSeen>>,
-    clock: Arc<dyn Clock>,
+    shared: Arc<Shared>,
     metrics: Arc<Metrics>,
     stage: Stage,
     due: Duration,
@@ -48,15 +52,19 @@ pub struct Scrub {
 
 impl Scrub {
     pub fn new(driver: &Driver) -> Self {
+        let log = driver.core.store().log();
         Self {
-            history: driver.core.store().log().scrubber(),
+            warmer: log
+                .reader()
+                .warmer(driver.core.config().limits.memory_bytes),
+            history: log.scrubber(),
             wal: driver.disk.scrubber.clone(),
             disk_jobs: driver.disk.queue(),
             identity: driver.history.level_writer.clone(),
             peers: Arc::clone(&driver.history.peers),
-            clock: Arc::clone(&driver.shared.clock),
+            shared: Arc::clone(&driver.shared),
             metrics: Arc::clone(&driver.metrics),
-            stage: Stage::History,
+            stage: Stage::Warming,
             due: Duration::ZERO,
             saw_damage: false,
         }
@@ -64,7 +72,7 @@ impl Scrub {
 
     /// Does a step if one is due, and returns the time until the next.
     pub fn run(&mut self, is_damaged: bool) -> Duration {
-        let now = Duration::from_nanos(self.clock.monotonic_ns());
+        let now = Duration::from_nanos(self.shared.clock.monotonic_ns());
         if now >= self.due {
             let rest = self.step(now, is_damaged || self.wal.damage().is_some());
             self.due = now + rest;
@@ -74,6 +82,16 @@ impl Scrub {
 
     fn step(&mut self, now: Duration, is_damaged: bool) -> Duration {
         match self.stage {
+            Stage::Warming => {
+                let warmed = (!is_damaged).then(|| self.warmer.step(STEP_BYTES.into()));
+                let Some(bytes) = warmed.flatten() else {
+                    self.stage = Stage::History;
+                    return Duration::ZERO;
+                };
+
+                let took = Duration::from_nanos(self.shared.clock.monotonic_ns()) - now;
+                return self.shared.rest_after(took, bytes);
+            }
             // New damage starts a pass, and so does the end of a repair.
             Stage::Resting { until } => {
                 if now < until && is_damaged == self.saw_damage && !self.history.take_suspicion() {
@@ -119,7 +137,7 @@ impl Scrub {
         if let Err(error) = peers {
             tracing::warn!(%error, "cannot repair the list of known peers");
         } else if !saw_damage {
-            let now_s = i64::try_from(self.clock.unix_ms() / 1_000).unwrap_or(i64::MAX);
+            let now_s = i64::try_from(self.shared.clock.unix_ms() / 1_000).unwrap_or(i64::MAX);
             self.metrics.storage.history_scrub_last.set(now_s);
         }
     }

@@ -10,6 +10,7 @@ use crate::handle::Handle;
 use crate::serving::Serving;
 use crate::types::{CatchUp, MemberStatus, MembershipView, Phase, Role};
 use arc_swap::{ArcSwap, ArcSwapOption};
+use quorate_base::env::hooked::{HookedDisk, Hooks};
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::real::{RealDisk, SystemClock};
 use quorate_base::env::sim::SimDisk;
@@ -48,12 +49,17 @@ pub struct Solo {
 impl Solo {
     /// A member of a cluster of one.
     pub fn joined() -> Self {
-        Self::start(true)
+        Self::start(true, |disk| disk)
+    }
+
+    /// A member of a cluster of one, whose history is on a disk with these hooks.
+    pub fn hooked(hooks: Arc<impl Hooks>) -> Self {
+        Self::start(true, |disk| HookedDisk::wrap(disk, hooks))
     }
 
     /// A node with an empty directory.
     pub fn unjoined() -> Self {
-        Self::start(false)
+        Self::start(false, |disk| disk)
     }
 
     /// Changes the status that the node reports.
@@ -107,9 +113,9 @@ impl Solo {
         panic!("the history was not stored within 10 s");
     }
 
-    fn start(joined: bool) -> Self {
+    fn start(joined: bool, wrap: impl FnOnce(Arc<dyn Disk>) -> Arc<dyn Disk>) -> Self {
         let dir = tempfile::tempdir().expect("the temporary directory is usable");
-        let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(dir.path()));
+        let disk = wrap(Arc::new(RealDisk::new(dir.path())));
         disk.create_dir("history")
             .expect("the temporary directory is usable");
         let (store, _) = Store::open(disk, "history", Options::default())

@@ -1,5 +1,6 @@
 //! Tests the full server over loopback, in front of a one-member cluster.
 
+mod cold;
 mod compaction;
 mod fairness;
 mod grpc;

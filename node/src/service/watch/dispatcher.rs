@@ -1,9 +1,10 @@
 //! The thread that reads each new revision once and delivers its events to the live watchers. It
 //! runs while there are streams, and also drives their timers.
 //!
-//! If a revision is too expensive to deliver, the affected watchers fall behind and read it
-//! themselves, within their connection's budget. The events for a large group of watchers are
-//! delayed briefly, so that several revisions share a response. Other groups are not delayed.
+//! If a revision is too large, or a previous value is not cached, the affected watchers fall behind
+//! and read it themselves, within their connection's budget. The events for a large group of
+//! watchers are delayed briefly, so that several revisions share a response. Other groups are not
+//! delayed.
 
 use super::groups::Match;
 use super::types::{EventList, SharedEvent};
@@ -269,9 +270,9 @@ fn dispatch_next(
     let mut variants = Variants::new(&collected.events);
     for found in matches {
         match variants.list(cursor, &found, bytes_max) {
-            Ok(Some(list)) => hand_out(service, &found, &list, held),
+            Some(list) => hand_out(service, &found, &list, held),
             // Only this group must replay, because earlier groups already have the revision.
-            Ok(None) | Err(_) => {
+            None => {
                 held.deliver(service);
                 service.hub.lock().group_falls_behind(found.group, revision);
             }
@@ -314,13 +315,9 @@ impl<'a> Variants<'a> {
         }
     }
 
-    /// Returns a watcher group's events, or `None` if their previous values are too large.
-    fn list(
-        &mut self,
-        cursor: &Cursor,
-        found: &Match,
-        bytes_max: usize,
-    ) -> Result<Option<EventList>, kv::Error> {
+    /// Returns a watcher group's events, or `None` if their previous values are too large or
+    /// not cached.
+    fn list(&mut self, cursor: &Cursor, found: &Match, bytes_max: usize) -> Option<EventList> {
         self.shared.resize_with(self.events.len(), Default::default);
         let mut list = Vec::with_capacity(found.events.len());
         for &at in &found.events {
@@ -329,15 +326,14 @@ impl<'a> Variants<'a> {
                 let mut event = self.events[at].clone();
                 if found.prev_kv {
                     self.previous_bytes += cursor.previous_bytes(&event);
-                    if self.previous_bytes > bytes_max {
-                        return Ok(None);
+                    if self.previous_bytes > bytes_max || !cursor.add_cached_previous(&mut event) {
+                        return None;
                     }
-                    cursor.add_previous(&mut event)?;
                 }
                 *variant = Some(SharedEvent::new(event));
             }
             list.extend(variant.clone());
         }
-        Ok(Some(EventList::new(&list)))
+        Some(EventList::new(&list))
     }
 }

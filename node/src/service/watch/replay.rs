@@ -2,7 +2,7 @@
 
 use super::hub::REPLAY_REVISIONS_MAX;
 use super::types::{SharedEvent, Watch};
-use quorate_kv::{self as kv, Cursor, Event, Events, Interval, Reader, Revision, Write};
+use quorate_kv::{self as kv, Cursor, Event, Events, Reader, Revision, Write};
 use std::sync::Arc;
 
 /// The maximum number of revisions that a replay scans before it yields to other clients.
@@ -34,40 +34,43 @@ pub fn read(
     skipped_bytes: &mut usize,
 ) -> Result<Replayed, kv::Error> {
     let mut cursor = reader.cursor(from)?;
+    let to = cursor.narrow(&watch.interval, to, REPLAY_REVISIONS_MAX as usize);
+
     let mut events = Vec::new();
     let mut bytes = 0;
     let mut revisions = 0;
+    let mut unread = None;
     for _ in 0..SCANNED_REVISIONS_MAX {
-        if let Interval::Key(key) = &watch.interval {
-            cursor.skip_to(key, to);
-        }
         let before = cursor.revision();
         if revisions == REPLAY_REVISIONS_MAX || !cursor.advance(to) {
             break;
         }
+
         let (found, count, found_bytes) = wanted(&cursor, watch, bytes_max - bytes, skipped_bytes)?;
         if found_bytes > bytes_max - bytes {
-            let has_progressed = before >= from;
-            return Ok(match has_progressed {
-                true => Replayed::Events(events, before),
-                false => Replayed::Large(LargeRevision {
-                    revision: cursor.revision(),
-                    events: cursor.events(watch.interval.clone()),
-                    count,
-                    bytes: found_bytes,
-                }),
-            });
+            if before >= from {
+                unread = Some(cursor.revision());
+                break;
+            }
+            return Ok(Replayed::Large(LargeRevision {
+                revision: cursor.revision(),
+                events: cursor.events(watch.interval.clone()),
+                count,
+                bytes: found_bytes,
+            }));
         }
+
         bytes += found_bytes;
         revisions += i64::from(!found.is_empty());
-        for mut event in found {
-            if watch.prev_kv {
-                cursor.add_previous(&mut event)?;
-            }
-            events.push(SharedEvent::new(event));
-        }
+        events.extend(found);
     }
-    Ok(Replayed::Events(events, cursor.revision()))
+
+    if watch.prev_kv {
+        cursor.add_previous(&mut events)?;
+    }
+    let through = unread.map_or(cursor.revision(), |it| Revision(it.0 - 1));
+    let events = events.into_iter().map(SharedEvent::new).collect();
+    Ok(Replayed::Events(events, through))
 }
 
 /// Returns the watcher's events in the cursor's revision, their number, and their size with

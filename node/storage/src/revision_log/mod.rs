@@ -70,6 +70,7 @@ mod snapshot;
 mod survey;
 mod tail;
 mod verify;
+mod warm;
 mod watermark;
 
 #[cfg(test)]
@@ -93,6 +94,7 @@ pub use scrub::{Scrubbed, Scrubber};
 pub use snapshot::{Snapshot, SnapshotId, Snapshotter};
 pub use survey::Origin;
 pub use verify::verify;
+pub use warm::Warmer;
 pub use watermark::forget_watermark;
 
 pub use crate::error::Error;

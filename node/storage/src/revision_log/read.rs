@@ -2,7 +2,8 @@
 //!
 //! A record is served from memory if it is in the tail or was read recently. Otherwise it takes one
 //! positional read, and its checksums are verified (N8). Files are not memory-mapped: the page
-//! cache holds hot data, and resident memory stays small.
+//! cache holds hot data, and resident memory stays small. Of many records, all that are not cached
+//! are announced before any is awaited, so that the device reads them in parallel.
 //!
 //! This module must not know which records are needed or what a key is.
 
@@ -26,6 +27,14 @@ const OPEN_FILES_MAX: usize = 128;
 
 /// The maximum size of a single disk read that fetches several neighboring records.
 const RUN_BYTES_MAX: u64 = 256 << 10;
+
+/// Where a read may get its bytes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    /// A read that would have to wait for the device is announced, and fails.
+    Cache,
+    Device,
+}
 
 /// Reads records from any thread. Cheap to clone.
 #[derive(Clone)]
@@ -95,11 +104,24 @@ impl Pin {
     /// never returned. [`Error::Read`] if the device fails. [`Error::Moved`] if the location was
     /// looked up before the pin, and compaction has removed it.
     pub fn read(&self, location: Location) -> Result<Stored, Error> {
+        self.read_from(Source::Device, location)
+    }
+
+    /// Like [`Pin::read`], but returns `None` instead of waiting for the device or failing.
+    pub fn read_cached(&self, location: Location) -> Option<Stored> {
+        self.read_from(Source::Cache, location).ok()
+    }
+
+    fn read_from(&self, source: Source, location: Location) -> Result<Stored, Error> {
         if let Some(record) = self.shared.recent.get(location) {
             return Ok(record);
         }
-        (self.shared.read_verified(location))
-            .inspect_err(|error| self.shared.note_unreadable(error))
+
+        let read = self.shared.read_from(source, location);
+        if let (Err(error), Source::Device) = (&read, source) {
+            self.shared.note_unreadable(error);
+        }
+        read
     }
 
     /// Like [`Pin::read`] for each location, in the given order. Records that are neighbors on disk
@@ -107,27 +129,45 @@ impl Pin {
     pub fn read_many(&self, locations: &[Location]) -> Result<Vec<Stored>, Error> {
         let mut sorted = Vec::from_iter(locations.iter().copied().zip(0..));
         sorted.sort_unstable();
+
         let mut records = vec![None; locations.len()];
+        let mut announced = Vec::new();
         let mut rest = sorted.as_slice();
         while let Some(run) = rest
             .split_off(..run_len(rest))
             .filter(|run| !run.is_empty())
         {
-            if self.read_run(run, &mut records).is_err() {
-                self.read_each(run, &mut records)?;
+            if self.read_run(Source::Cache, run, &mut records).is_err() {
+                announced.push(run);
+            }
+        }
+
+        for run in announced {
+            if self.read_run(Source::Device, run, &mut records).is_err() {
+                self.read_each(Source::Device, run, &mut records)?;
             }
         }
         Ok(records.into_iter().flatten().collect())
     }
 
-    fn read_each(&self, run: &[Wanted], records: &mut [Option<Stored>]) -> Result<(), Error> {
+    fn read_each(
+        &self,
+        source: Source,
+        run: &[Wanted],
+        records: &mut [Option<Stored>],
+    ) -> Result<(), Error> {
         for (location, at) in run {
-            records[*at] = Some(self.read(*location)?);
+            records[*at] = Some(self.read_from(source, *location)?);
         }
         Ok(())
     }
 
-    fn read_run(&self, run: &[Wanted], records: &mut [Option<Stored>]) -> Result<(), Error> {
+    fn read_run(
+        &self,
+        source: Source,
+        run: &[Wanted],
+        records: &mut [Option<Stored>],
+    ) -> Result<(), Error> {
         let first = run[0].0;
         let last = run[run.len() - 1].0;
         let segment = (run.len() > 1).then(|| {
@@ -136,10 +176,13 @@ impl Pin {
         });
         let is_on_disk = |file: &Arc<Segment>| end(last) <= file.synced.load(Ordering::Acquire);
         let Some(segment) = segment.flatten().filter(is_on_disk) else {
-            return self.read_each(run, records);
+            return self.read_each(source, run, records);
         };
         let span = first.offset()..end(last);
-        let bytes = self.shared.handles.read(&self.shared, &segment, span)?;
+        let bytes = self
+            .shared
+            .handles
+            .read(&self.shared, source, &segment, span)?;
         for (location, at) in run {
             let start = (location.offset() - first.offset()) as usize;
             let frame = bytes.slice(start..start + location.disk_bytes() as usize);
@@ -152,6 +195,10 @@ impl Pin {
 impl Shared {
     /// Reads a record from the tail or the disk. The caller must keep its segment from deletion.
     pub fn read_verified(&self, location: Location) -> Result<Stored, Error> {
+        self.read_from(Source::Device, location)
+    }
+
+    fn read_from(&self, source: Source, location: Location) -> Result<Stored, Error> {
         let (in_tail, segment) = {
             let view = self.view.read();
             let id = location.segment();
@@ -168,7 +215,7 @@ impl Shared {
             return verified(self.bytes_of(frame)?, &segment, location);
         }
         let span = location.offset()..end(location);
-        let frame = self.handles.read(self, &segment, span);
+        let frame = self.handles.read(self, source, &segment, span);
         let record = frame.and_then(|frame| verified(frame, &segment, location));
         let record = record.or_else(|error| self.damage.patch(location).ok_or(error))?;
         self.recent.put(location, &record);
@@ -233,10 +280,20 @@ struct Handle {
 }
 
 impl Handles {
-    fn read(&self, shared: &Shared, segment: &Segment, span: Range<u64>) -> Result<Bytes, Error> {
+    fn read(
+        &self,
+        shared: &Shared,
+        source: Source,
+        segment: &Segment,
+        span: Range<u64>,
+    ) -> Result<Bytes, Error> {
         let handle = self.get(shared, segment)?;
         let mut bytes = vec![0; (span.end - span.start) as usize];
-        let read = read_full(handle.file.as_ref(), &mut bytes, span.start);
+        let read = match source {
+            Source::Device => read_full(handle.file.as_ref(), &mut bytes, span.start),
+            Source::Cache if handle.file.read_cached_at(&mut bytes, span.start) => Ok(bytes.len()),
+            Source::Cache => Err(std::io::ErrorKind::WouldBlock.into()),
+        };
         let read = read.map_err(Error::read(&segment.path))?;
         if read < bytes.len() {
             let path = segment.path.clone();

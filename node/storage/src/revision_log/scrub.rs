@@ -21,6 +21,9 @@ use std::sync::atomic::Ordering;
 /// After this many consecutive read failures, the data counts as damaged.
 const FAILURES_MAX: u32 = 3;
 
+/// The page cache is evicted in pieces of this size, which is that of its largest pages.
+const EVICTED_BYTES: u64 = 2 << 20;
+
 /// The outcome of a call to [`Scrubber::step`] that found no damage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scrubbed {
@@ -37,6 +40,8 @@ pub struct Scrubber {
     left: Option<BTreeSet<u32>>,
     /// The nonce of the segment being read, and the offset of its next frame.
     at: (u64, u64),
+    /// The offset up to which that segment has been evicted from the page cache.
+    evicted: u64,
     failures: u32,
 }
 
@@ -46,6 +51,7 @@ impl Scrubber {
             shared,
             left: None,
             at: (0, 0),
+            evicted: 0,
             failures: 0,
         }
     }
@@ -112,15 +118,37 @@ impl Scrubber {
             0 => self.shared.synced_bytes(listed.id),
             len => len.saturating_sub(TRAILER_BYTES),
         };
-        // Read from the device, not from the page cache. The page that is being appended to stays.
+
+        // Read from the device, but evict little at a time, because clients need the page cache.
+        // The page that is being appended to stays.
+        let evictable = if listed.len == 0 { end } else { u64::MAX };
+        let target = |offset: u64| {
+            let offset = offset.min(end) + TRAILER_BYTES;
+            offset.next_multiple_of(EVICTED_BYTES).min(evictable)
+        };
         if from == HEADER_BYTES {
-            let len = if listed.len == 0 { end } else { 0 };
-            file.drop_cache(0, len).map_err(Error::read(&path))?;
-            if listed.len > 0 {
-                verify::outline(&opened, listed)?;
-            }
+            self.evicted = 0;
         }
-        let at = verify::frames(&opened, from..end, budget_bytes)?;
+
+        let mut needed = target(from.saturating_add(budget_bytes));
+        let at = loop {
+            if needed > self.evicted {
+                let dropped = file.drop_cache(self.evicted, needed - self.evicted);
+                dropped.map_err(Error::read(&path))?;
+                self.evicted = needed;
+            }
+
+            // The step is repeated if its last frame has reached beyond the evicted part.
+            let at = verify::frames(&opened, from..end, budget_bytes)?;
+            needed = target(at);
+            if needed <= self.evicted {
+                break at;
+            }
+        };
+
+        if at == end && listed.len > 0 {
+            verify::outline(&opened, listed)?;
+        }
         self.at.1 = at;
         if at == end {
             self.finish(listed);

@@ -11,7 +11,7 @@ pub use other::*;
 #[cfg(target_os = "linux")]
 mod linux {
     use rustix::fs::{Advice, FallocateFlags};
-    use rustix::io::Errno;
+    use rustix::io::{Errno, ReadWriteFlags};
     use rustix::net::SendFlags;
     use std::fs::File;
     use std::io;
@@ -35,6 +35,21 @@ mod linux {
             Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
             Err(errno) => Err(errno.into()),
         }
+    }
+
+    /// Returns whether the page cache could fill `buffer`. If not, it announces the read.
+    pub fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<bool> {
+        let len = buffer.len();
+        let buffers = &mut [io::IoSliceMut::new(buffer)];
+        match rustix::io::preadv2(file, buffers, offset, ReadWriteFlags::NOWAIT) {
+            Ok(read) if read == len => return Ok(true),
+            Ok(_) | Err(Errno::AGAIN) => {}
+            Err(errno) => return Err(errno.into()),
+        }
+
+        let len = std::num::NonZeroU64::new(len as u64);
+        rustix::fs::fadvise(file, offset, len, Advice::WillNeed)?;
+        Ok(false)
     }
 
     /// Sends as many bytes as a blocking socket accepts without waiting.
@@ -77,6 +92,11 @@ mod other {
     /// macOS cannot evict the pages of one file, so verification may read cached data.
     pub fn drop_cache(_: &File, _: u64, _: u64) -> io::Result<()> {
         Ok(())
+    }
+
+    /// Always fails, because macOS has no read that avoids the device.
+    pub fn read_cached(_: &File, _: &mut [u8], _: u64) -> io::Result<bool> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 
     /// Sends nothing, because `MSG_DONTWAIT` is unreliable on macOS. A blocking write follows.

@@ -1,5 +1,6 @@
 //! Tests of the revision log, on an in-memory disk that can lose, tear and corrupt data.
 
+mod cache;
 mod compaction;
 mod crash;
 mod damage;

@@ -49,8 +49,9 @@ impl Inode {
         self.dirty.range(pages * PAGE_SECTORS..).copied().collect()
     }
 
-    pub(super) fn drop_clean(&mut self) {
-        for sector in 0..self.pending.len().div_ceil(SECTOR_BYTES) {
+    pub(super) fn drop_clean(&mut self, start: usize, end: usize) {
+        let end = end.min(self.pending.len());
+        for sector in start / SECTOR_BYTES..end.div_ceil(SECTOR_BYTES) {
             let range = sector_range(sector, self.pending.len());
             if !self.dirty.contains(&sector) && range.end <= self.durable.len() {
                 self.pending[range.clone()].copy_from_slice(&self.durable[range]);
@@ -165,6 +166,12 @@ impl File for SimFile {
         Ok(count)
     }
 
+    /// A third of all ranges are not cached. The choice uses no random numbers.
+    fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> bool {
+        let len = buf.len();
+        !offset.is_multiple_of(3) && self.read_at(buf, offset).is_ok_and(|read| read == len)
+    }
+
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
         let mut state = self.writable()?;
         let stops_here = state.stops_at_the_next_operation();
@@ -255,9 +262,10 @@ impl File for SimFile {
         Ok(inode(&mut state, self.inode).pending.len() as u64)
     }
 
-    fn drop_cache(&self, _offset: u64, _len: u64) -> io::Result<()> {
+    fn drop_cache(&self, offset: u64, len: u64) -> io::Result<()> {
+        let end = if len == 0 { u64::MAX } else { offset + len };
         let mut state = self.state()?;
-        inode(&mut state, self.inode).drop_clean();
+        inode(&mut state, self.inode).drop_clean(offset as usize, end as usize);
         Ok(())
     }
 
