@@ -1,25 +1,28 @@
 // Command etcd-large offers the load of a very large Kubernetes cluster, for `cargo xtask bench`.
 //
 // It creates the nodes' Lease objects and the pods, and prints "begin". It then reads lines of the
-// form "RATE SECONDS", offers that many writes per second, and prints
+// form "RATE SECONDS COMPACTS", offers that many writes per second, and prints
 // "end COMPLETED_PER_SECOND P99_MS FAILURES TERM EXPIRED_LEASES". It exits when its input is closed.
+// It logs each kind of failure once per step.
 // With --rate, it offers only that rate, and prints "end COUNT SECONDS P50_MS P99_MS".
 //
 // Of 16 writes, 13 update a Lease object, one updates a pod, and two create an event with a TTL.
 // Each member has a watcher of the Lease objects and one of the pods. Every second, a client lists
-// a page of pods and renews 100 etcd leases. With --compact, the history is compacted in the middle
-// of each step.
+// a page of pods and renews 100 etcd leases. If COMPACTS is true, the history is compacted in the
+// middle of the step.
 package main
 
 import (
 	"bufio"
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"flag"
 	"fmt"
 	"log"
 	"math"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -33,10 +36,11 @@ import (
 
 	"suites/internal/certs"
 	"suites/internal/must"
+	"suites/internal/pipeline"
 )
 
 const (
-	// inFlightMax stands for the concurrency limits of the API servers. A write beyond it fails.
+	// inFlightMax stands for the concurrency limits of the API servers. A write beyond it is not sent.
 	inFlightMax = 2000
 	// writeTimeout also is the latency that a failed write counts as.
 	writeTimeout  = 5 * time.Second
@@ -49,7 +53,6 @@ var (
 	endpoints    = flag.String("endpoints", "", "comma-separated members")
 	nodes        = flag.Int("nodes", 130000, "number of Lease objects")
 	podCount     = flag.Int("pods", 10000, "number of pods")
-	compacts     = flag.Bool("compact", false, "compact the history in each step")
 	fixedRate    = flag.Float64("rate", 0, "writes per second of a single step, in which nothing may fail")
 	duration     = flag.Duration("for", 10*time.Second, "duration of that step")
 	certificates = flag.String("certificates", "", "directory with ca.crt, client.crt and client.key")
@@ -57,6 +60,8 @@ var (
 	ctx = context.Background()
 	// members has one connection to each member.
 	members []*grpc.ClientConn
+	// eventWriters has one more to each member.
+	eventWriters []pb.KVClient
 	// noise is the source of all values. It cannot be compressed.
 	noise = make([]byte, 1<<20)
 
@@ -67,8 +72,10 @@ var (
 	revision, term atomic.Int64
 	// expired counts the renewed leases that have expired anyway.
 	expired atomic.Int64
-	// failures counts the lists, compactions, lease grants and watches that have failed in a step.
+	// failures counts the requests and watches that have failed in a step.
 	failures atomic.Int64
+	// logged has the messages of those failures.
+	logged sync.Map
 	// written counts the writes of all steps, so that each step continues with the next objects.
 	written int
 )
@@ -78,6 +85,7 @@ type resource struct {
 	prefix      string
 	objectBytes int
 	members     []*grpc.ClientConn
+	writers     []pb.KVClient
 	// revisions has the mod revision of each object, which guards its next update.
 	revisions []atomic.Int64
 	// watched has the latest revision that the watcher on each member has received.
@@ -89,7 +97,8 @@ type resource struct {
 func main() {
 	flag.Parse()
 	must.Get(rand.Read(noise))
-	members = connect()
+	debug.SetGCPercent(400)
+	members, eventWriters = connect(), connectWriters()
 	leases = create("/registry/leases/kube-node-lease/", 500, *nodes)
 	pods = create("/registry/pods/", 15000, *podCount)
 	eventLease.Store(grant(60))
@@ -100,7 +109,7 @@ func main() {
 	}
 	fmt.Println("begin")
 	if *fixedRate > 0 {
-		result := step(*fixedRate, duration.Seconds())
+		result := step(*fixedRate, duration.Seconds(), false)
 		if failed := int64(len(result.latencies)) - result.completed + failures.Load() + expired.Load(); failed > 0 {
 			log.Fatalf("%d requests or leases have failed at %v writes per second", failed, *fixedRate)
 		}
@@ -108,8 +117,10 @@ func main() {
 	}
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
 		var rate, seconds float64
-		must.Get(fmt.Sscan(input.Text(), &rate, &seconds))
-		result := step(rate, seconds)
+		var compacts bool
+		must.Get(fmt.Sscan(input.Text(), &rate, &seconds, &compacts))
+		logged.Clear()
+		result := step(rate, seconds, compacts)
 		perSecond := float64(result.completed) / result.seconds
 		fmt.Println("end", perSecond, result.ms(99), failures.Swap(0), term.Load(), expired.Load())
 	}
@@ -125,6 +136,18 @@ func connect() (connections []*grpc.ClientConn) {
 		connections = append(connections, must.Get(grpc.NewClient(endpoint, grpc.WithTransportCredentials(security), large)))
 	}
 	return connections
+}
+
+// connectWriters returns clients that need little CPU time, but have only small unary calls.
+func connectWriters() (writers []pb.KVClient) {
+	var security *tls.Config
+	if *certificates != "" {
+		security = certs.Client(*certificates)
+	}
+	for endpoint := range strings.SplitSeq(*endpoints, ",") {
+		writers = append(writers, pb.NewKVClient(pipeline.New(endpoint, security)))
+	}
+	return writers
 }
 
 // raise stores a value if it is greater than the current one.
@@ -148,7 +171,7 @@ func (r *resource) end() []byte { return []byte(strings.TrimSuffix(r.prefix, "/"
 // create writes the objects of a resource, and starts its watchers.
 func create(prefix string, objectBytes, count int) *resource {
 	const batch = 50
-	r := &resource{prefix: prefix, objectBytes: objectBytes, members: connect()}
+	r := &resource{prefix: prefix, objectBytes: objectBytes, members: connect(), writers: connectWriters()}
 	r.revisions, r.watched = make([]atomic.Int64, count), make([]atomic.Int64, len(members))
 	for first := 0; first < count; first += batch {
 		txn := &pb.TxnRequest{}
@@ -186,7 +209,7 @@ func (r *resource) watch(member int) {
 				raise(&r.watched[member], event.Kv.ModRevision)
 			}
 		}
-		failures.Add(1)
+		succeeded(fmt.Errorf("a watch has ended: %v", err))
 		cancel()
 	}
 }
@@ -202,18 +225,18 @@ func (r *resource) isWatched() bool {
 }
 
 // guarded writes a key if its mod revision is still guard, and otherwise reads it.
-func guarded(member *grpc.ClientConn, guard int64, write *pb.RequestOp) (*pb.TxnResponse, error) {
+func guarded(member pb.KVClient, guard int64, write *pb.RequestOp) (*pb.TxnResponse, error) {
 	key := write.GetRequestPut().Key
 	same := &pb.Compare_ModRevision{ModRevision: guard}
 	read := &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}
 	limited, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	response, err := pb.NewKVClient(member).Txn(limited, &pb.TxnRequest{
+	response, err := member.Txn(limited, &pb.TxnRequest{
 		Compare: []*pb.Compare{{Key: key, Target: pb.Compare_MOD, TargetUnion: same}},
 		Success: []*pb.RequestOp{write},
 		Failure: []*pb.RequestOp{{Request: read}},
 	})
-	if err == nil {
+	if succeeded(err) {
 		raise(&revision, response.Header.Revision)
 		raise(&term, int64(response.Header.RaftTerm))
 	}
@@ -225,7 +248,7 @@ func (r *resource) update(n int) bool {
 	object := n % len(r.revisions)
 	for {
 		write := put(r.key(object), n, r.objectBytes, 0)
-		response, err := guarded(r.members[n%len(r.members)], r.revisions[object].Load(), write)
+		response, err := guarded(r.writers[n%len(r.writers)], r.revisions[object].Load(), write)
 		if err != nil {
 			return false
 		}
@@ -247,7 +270,7 @@ func write(n int) bool {
 		return pods.update(cycle)
 	default:
 		event := put(fmt.Appendf(nil, "/registry/events/%012d", n), n, 700, eventLease.Load())
-		response, err := guarded(members[n%len(members)], 0, event)
+		response, err := guarded(eventWriters[n%len(eventWriters)], 0, event)
 		return err == nil && response.Succeeded
 	}
 }
@@ -276,18 +299,21 @@ func renew(id int64) {
 func succeeded(err error) bool {
 	if err != nil {
 		failures.Add(1)
+		if _, isKnown := logged.LoadOrStore(err.Error(), true); !isKnown {
+			log.Print(err)
+		}
 	}
 	return err == nil
 }
 
 // maintain gives later events a new lease, and compacts the history up to a revision.
-func maintain(upTo int64) {
+func maintain(upTo int64, compacts bool) {
 	member := members[int(upTo)%len(members)]
 	lease, err := pb.NewLeaseClient(member).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 60})
 	if succeeded(err) {
 		eventLease.Store(lease.ID)
 	}
-	if *compacts {
+	if compacts {
 		_, err = pb.NewKVClient(member).Compact(ctx, &pb.CompactionRequest{Revision: upTo})
 		succeeded(err)
 	}
@@ -321,7 +347,7 @@ func (o outcome) ms(percent int) float64 {
 }
 
 // step offers a rate.
-func step(rate, seconds float64) outcome {
+func step(rate, seconds float64, compacts bool) outcome {
 	latencies := slices.Repeat([]time.Duration{writeTimeout}, int(rate*seconds))
 	var all sync.WaitGroup
 	var completed atomic.Int64
@@ -329,7 +355,7 @@ func step(rate, seconds float64) outcome {
 	before := revision.Load()
 	all.Go(func() {
 		time.Sleep(time.Duration(seconds / 2 * float64(time.Second)))
-		maintain(before)
+		maintain(before, compacts)
 	})
 	for n := range latencies {
 		due := start.Add(time.Duration(float64(n) / rate * float64(time.Second)))

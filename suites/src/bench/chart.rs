@@ -37,7 +37,9 @@ fn heading(table: Table) -> &'static str {
         Table::Trials => "CPU per event or request",
         Table::Disk | Table::Floods => "p99 latency of a client with all endpoints",
         Table::Outages => "Failed requests",
-        Table::Large => "Sustained rate",
+        Table::Large | Table::Sustained => "Sustained rate",
+        Table::Realistic => "CPU per write between zones",
+        Table::Restart => "Time to recover from a restart",
         Table::Counts => "Work per request",
         Table::Expiry | Table::Size | Table::Background | Table::Pods => "Time to complete",
     }

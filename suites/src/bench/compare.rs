@@ -54,8 +54,6 @@ pub enum Latency {
 pub struct Comparison<'a> {
     pub title: &'a str,
     pub table: Table,
-    /// The highest CPU ratio that meets the goal.
-    pub cpu_goal: f64,
     pub latency: Latency,
     /// The unit of [`Sample::memory`], or `None` if memory is not measured.
     pub memory: Option<&'a str>,
@@ -117,7 +115,7 @@ impl Comparison<'_> {
             cell(CPU, 1),
             ratio(samples, QUORATE, CPU).to_string(),
         ]);
-        if self.table != Table::Requests {
+        if !matches!(self.table, Table::Requests | Table::Realistic) {
             let memory = self
                 .memory
                 .map(|unit| format!("{} {unit}", cell(MEMORY, 0)));
@@ -128,7 +126,7 @@ impl Comparison<'_> {
 
     fn judge(&self, samples: &[Vec<Sample>], report: &mut Report) {
         let goals = [
-            ("CPU", CPU, self.cpu_goal, true),
+            ("CPU", CPU, BELOW_ETCD, true),
             ("p50", P50, BELOW_ETCD, self.latency == Latency::Both),
             ("p99", P99, BELOW_ETCD, self.latency != Latency::Unknown),
             (

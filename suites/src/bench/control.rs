@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use quorate_support::cluster::Cluster;
-use quorate_support::http;
+use quorate_support::{http, shell};
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
@@ -72,4 +72,23 @@ pub fn call(cluster: &Cluster, slot: usize, method: &str, request: &Value) -> Re
 /// Reads an integer of the HTTP API, which encodes it as a string and omits it if it is zero.
 pub fn integer(field: &Value) -> u64 {
     field.as_str().and_then(|it| it.parse().ok()).unwrap_or(0)
+}
+
+/// Removes the first member's files from the page cache, and leaves the rest of the cache alone.
+pub fn evict(cluster: &Cluster) -> Result<()> {
+    let data = cluster.data(0).to_string_lossy().into_owned();
+    shell::output("sync", &["--file-system", &data])?;
+    let dd = [
+        "dd",
+        "if={}",
+        "iflag=nocache",
+        "count=0",
+        "status=none",
+        ";",
+    ];
+    shell::output(
+        "find",
+        &[&[&*data, "-type", "f", "-exec"], &dd[..]].concat(),
+    )
+    .map(drop)
 }

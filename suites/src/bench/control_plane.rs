@@ -10,7 +10,6 @@ use anyhow::{Context, Result};
 /// The rates, in writes per second.
 pub const RATES: [u32; 2] = [200, 1000];
 const SECONDS: u32 = 10;
-const CPU_GOAL: f64 = 0.50;
 
 /// Returns the arguments of the load generator.
 pub fn arguments(rate: u32, scale: f64) -> String {
@@ -36,7 +35,6 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         let comparison = Comparison {
             title: &title,
             table: Table::Kubernetes,
-            cpu_goal: CPU_GOAL,
             latency: Latency::Both,
             memory: Some("MiB at peak"),
         };

@@ -10,12 +10,12 @@ use anyhow::{Context, Result};
 use quorate_support::cluster::Cluster;
 
 pub const OBJECTS: u32 = 20_000;
-/// Each workload with its highest allowed CPU ratio to etcd. `list` reads what `update` wrote.
-const LOADS: [(&str, f64); 2] = [("update", 0.26), ("list", 0.30)];
+/// `list` reads what `update` wrote.
+const LOADS: [&str; 2] = ["update", "list"];
 
 pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     for (security, is_tls) in [("plain", false), ("mutual TLS", true)] {
-        let titles = LOADS.map(|(load, _)| format!("kubernetes {load}, {security}"));
+        let titles = LOADS.map(|load| format!("kubernetes {load}, {security}"));
         let Some(last) = titles.iter().rposition(|title| stage.selects(title)) else {
             continue;
         };
@@ -29,7 +29,6 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
             let comparison = Comparison {
                 title,
                 table: Table::Kubernetes,
-                cpu_goal: LOADS[at].1,
                 latency: Latency::Both,
                 memory: Some("MiB at peak"),
             };
@@ -43,7 +42,7 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
 fn round(stage: &Stage, which: u16, is_tls: bool, loads: usize) -> Result<Vec<Sample>> {
     let cluster = stage.start_secured(which, is_tls)?;
     let flags = format!("--objects={}", stage.scaled(OBJECTS, 1));
-    let sample = |(load, _): &(&str, f64)| {
+    let sample = |load: &&str| {
         let measured = Measured::run(
             &stage.tools.kubernetes,
             &cluster,

@@ -84,15 +84,19 @@ impl Stage<'_> {
 
     /// Starts a new cluster. With `is_tls`, its clients and peers use mutual TLS.
     pub fn start_secured(&self, which: u16, is_tls: bool) -> Result<Cluster> {
+        self.start_as(which, "", self.layout(is_tls)?)
+    }
+
+    /// Returns the layout of three members. With `is_tls`, clients and peers use mutual TLS.
+    pub fn layout(&self, is_tls: bool) -> Result<Layout> {
         let dir = self.dir.join("certificates");
         if is_tls && !dir.exists() {
             certificates::create(&dir)?;
         }
-        let layout = Layout {
+        Ok(Layout {
             certificates: is_tls.then_some(dir),
             ..Layout::default()
-        };
-        self.start_as(which, "", layout)
+        })
     }
 
     pub fn start_as(&self, which: u16, flags: &str, layout: Layout) -> Result<Cluster> {

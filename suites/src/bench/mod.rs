@@ -23,6 +23,7 @@ mod million;
 mod outages;
 mod partitions;
 mod publish;
+mod realistic;
 mod report;
 mod requests;
 mod size;
@@ -159,6 +160,7 @@ fn measure(stage: &Stage, report: &mut Report) -> Result<()> {
     if !stage.options.trials && !stage.options.publish {
         return Ok(());
     }
+    realistic::run(stage, report)?;
     disks::run(stage, report)?;
     outages::run(stage, report)?;
     floods::run(stage, report)?;

@@ -6,7 +6,9 @@ use super::report::{Row, Table};
 fn columns(table: Table) -> &'static [&'static str] {
     const CPU: &str = "CPU per request (µs)";
     match table {
-        Table::Requests => &["Requests/s", "p50 (ms)", "p99 (ms)", CPU, "CPU ratio"],
+        Table::Requests | Table::Realistic => {
+            &["Requests/s", "p50 (ms)", "p99 (ms)", CPU, "CPU ratio"]
+        }
         Table::Kubernetes => &[
             "Requests/s",
             "p50 (ms)",
@@ -34,10 +36,12 @@ fn columns(table: Table) -> &'static [&'static str] {
             "p99 (ms)",
             "CPU per write at etcd's rate (µs)",
             "Writes/s at twice the rate",
+            "Failures",
             "Elections",
             "Expired leases",
-            "Serial time (µs)",
         ],
+        Table::Sustained => &["Writes/s", "p99 (ms)", "Failures"],
+        Table::Restart => &["Time (s)", "Ratio"],
         Table::Counts => &[
             "System calls",
             "Context switches",

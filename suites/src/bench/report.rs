@@ -7,6 +7,8 @@ use super::stats::{Ratio, Verdict};
 pub enum Table {
     Requests,
     Kubernetes,
+    Realistic,
+    Restart,
     Failover,
     Trials,
     Expiry,
@@ -16,6 +18,7 @@ pub enum Table {
     Size,
     Background,
     Large,
+    Sustained,
     Counts,
     Pods,
 }

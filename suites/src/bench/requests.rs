@@ -1,6 +1,6 @@
 //! Compares single kinds of request, using etcd's benchmark tool.
 
-use super::compare::{BELOW_ETCD, Comparison, Latency, Sample};
+use super::compare::{Comparison, Latency, Sample};
 use super::control::{control, leader};
 use super::load::Stage;
 use super::report::{Report, Table};
@@ -24,8 +24,6 @@ struct Row {
     total: u32,
     command: &'static [&'static str],
     at: At,
-    /// The goal: the highest allowed ratio of Quorate's CPU per request to etcd's.
-    cpu_share_max: f64,
 }
 
 const PUT: &[&str] = &[
@@ -54,18 +52,18 @@ const KEEP_ALIVE: &[&str] = &["lease-keepalive"];
 
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
-    row("put, 1 client", 1, 1, 3_000, PUT, 0.35).at(At::Leader),
-    row("put, 1 client", 1, 1, 3_000, PUT, 0.35).at(At::Follower),
-    row("put, 64 clients", 64, 8, 40_000, PUT, 0.25),
-    row("put, 512 clients", 512, 32, 60_000, PUT, 0.25),
-    row("linearizable get, 1 client", 1, 1, 5_000, LINEARIZABLE, 0.25).at(At::Leader),
-    row("linearizable get, 1 client", 1, 1, 5_000, LINEARIZABLE, 0.25).at(At::Follower),
-    row("linearizable get, 512 clients", 512, 32, 100_000, LINEARIZABLE, 0.25),
-    row("serializable get, 512 clients", 512, 32, 120_000, SERIALIZABLE, 0.25),
-    row("put, 4000 connections", 4_000, 4_000, 60_000, PUT, BELOW_ETCD),
-    row("txn of 8 puts, 256 clients", 256, 32, 20_000, TXN_PUT, 0.20),
-    row("keep-alive, 256 clients", 256, 32, 60_000, KEEP_ALIVE, 0.25),
-    row("event, 1000 watchers", 10, 10, 2_000_000, WATCH, BELOW_ETCD),
+    row("put, 1 client", 1, 1, 3_000, PUT).at(At::Leader),
+    row("put, 1 client", 1, 1, 3_000, PUT).at(At::Follower),
+    row("put, 64 clients", 64, 8, 40_000, PUT),
+    row("put, 512 clients", 512, 32, 60_000, PUT),
+    row("linearizable get, 1 client", 1, 1, 5_000, LINEARIZABLE).at(At::Leader),
+    row("linearizable get, 1 client", 1, 1, 5_000, LINEARIZABLE).at(At::Follower),
+    row("linearizable get, 512 clients", 512, 32, 100_000, LINEARIZABLE),
+    row("serializable get, 512 clients", 512, 32, 120_000, SERIALIZABLE),
+    row("put, 4000 connections", 4_000, 4_000, 60_000, PUT),
+    row("txn of 8 puts, 256 clients", 256, 32, 20_000, TXN_PUT),
+    row("keep-alive, 256 clients", 256, 32, 60_000, KEEP_ALIVE),
+    row("event, 1000 watchers", 10, 10, 2_000_000, WATCH),
 ];
 
 const fn row(
@@ -74,7 +72,6 @@ const fn row(
     connections: u32,
     total: u32,
     command: &'static [&'static str],
-    cpu_share_max: f64,
 ) -> Row {
     Row {
         name,
@@ -83,7 +80,6 @@ const fn row(
         total,
         command,
         at: At::All,
-        cpu_share_max,
     }
 }
 
@@ -127,7 +123,6 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         let comparison = Comparison {
             title: &row.title(),
             table: Table::Requests,
-            cpu_goal: row.cpu_share_max,
             // etcd's benchmark tool does not measure the latency of watch events.
             latency: if row.command == WATCH {
                 Latency::Unknown

@@ -102,7 +102,6 @@ fn compare(
     let comparison = Comparison {
         title,
         table: Table::Trials,
-        cpu_goal: BELOW_ETCD,
         latency: Latency::P99,
         memory: memory.map(|it| it.0),
     };

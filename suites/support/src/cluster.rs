@@ -349,11 +349,10 @@ impl Cluster {
     /// cuts the member off. Later restarts need [`Self::spawn_relayed`].
     pub fn relay_peers(&mut self, slot: usize) -> Result<Relay> {
         self.kill(slot);
-        let advertised = self.port(slot) + 1;
         let mut relay = None;
         // A child that another thread has forked may still hold the port.
         wait::until("the peer port", READY_TIMEOUT, || {
-            relay = Relay::start(advertised, self.hidden_peer_port(slot), Link::Open).ok();
+            relay = self.relay(slot, Link::Open).ok();
             relay.is_some()
         })?;
         self.spawn_relayed(slot)?;
@@ -361,10 +360,20 @@ impl Cluster {
         relay.context("the relay has started")
     }
 
-    /// Starts a member behind the relay from [`Self::relay_peers`].
+    /// Starts a relay on the peer port of a member that is stopped.
+    pub fn relay(&self, slot: usize, link: Link) -> Result<Relay> {
+        Relay::start(self.port(slot) + 1, self.hidden_peer_port(slot), link)
+    }
+
+    /// Starts a member behind its relay.
     pub fn spawn_relayed(&mut self, slot: usize) -> Result<()> {
+        self.spawn(slot, &[self.relayed_flag(slot)])
+    }
+
+    /// Returns the flag with which a member listens behind its relay.
+    pub fn relayed_flag(&self, slot: usize) -> String {
         let url = self.url(LOOPBACK, self.hidden_peer_port(slot));
-        self.spawn(slot, &[format!("--listen-peer-urls={url}")])
+        format!("--listen-peer-urls={url}")
     }
 
     fn hidden_peer_port(&self, slot: usize) -> u16 {

@@ -1,11 +1,15 @@
 //! Forwards a loopback port, and imitates a bad network or a bad member behind it.
 
+use crate::wait;
 use anyhow::Result;
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread::{sleep, spawn};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+/// The most pieces that are on their way over a distant link.
+const PIECES_MAX: usize = 256;
 
 /// How a [`Relay`] treats its connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +22,9 @@ pub enum Link {
     Frozen,
     /// Each piece of a response waits this long.
     Delayed(Duration),
+    /// Everything arrives this much later in both directions, at full speed. A relay must start
+    /// with this link.
+    Distant(Duration),
     /// The responses of each connection flow at this many bytes per second.
     Throttled(u32),
     /// The requests of each connection flow at this many bytes per second.
@@ -108,7 +115,10 @@ fn connect(client: TcpStream, target: u16, state: &Arc<Mutex<State>>) -> Result<
     for (from, to, is_response) in [requests, (server, client, true)] {
         to.set_nodelay(true)?;
         let state = Arc::clone(state);
-        spawn(move || forward(from, to, is_response, &state));
+        spawn(move || match with(&state, |state| state.link) {
+            Link::Distant(delay) => forward_later(from, to, delay),
+            _ => forward(from, to, is_response, &state),
+        });
     }
     Ok(())
 }
@@ -136,4 +146,27 @@ fn forward(mut from: TcpStream, mut to: TcpStream, is_response: bool, state: &Mu
     }
     let _ = from.shutdown(Shutdown::Both);
     let _ = to.shutdown(Shutdown::Both);
+}
+
+fn forward_later(mut from: TcpStream, mut to: TcpStream, delay: Duration) {
+    let (sender, pieces) = mpsc::sync_channel::<(Instant, Vec<u8>)>(PIECES_MAX);
+    spawn(move || {
+        for (due, piece) in pieces {
+            sleep(due.saturating_duration_since(wait::now()));
+            if to.write_all(&piece).is_err() {
+                break;
+            }
+        }
+        let _ = to.shutdown(Shutdown::Both);
+    });
+
+    let mut buffer = vec![0; 256 << 10];
+    while let Ok(len @ 1..) = from.read(&mut buffer) {
+        if sender
+            .send((wait::now() + delay, buffer[..len].to_vec()))
+            .is_err()
+        {
+            break;
+        }
+    }
 }

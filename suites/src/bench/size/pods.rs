@@ -3,14 +3,14 @@
 
 use super::GROWTH_GOAL;
 use crate::bench::cgroup::Cgroup;
-use crate::bench::control::{call, integer};
+use crate::bench::control::{call, evict, integer};
 use crate::bench::load::{QUORATE, Stage, above};
 use crate::bench::publish::{number, pair};
 use crate::bench::report::{Report, Table};
 use anyhow::{Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use quorate_support::cluster::{Cluster, Layout};
-use quorate_support::{shell, wait};
+use quorate_support::wait;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -101,23 +101,4 @@ fn measure(stage: &Stage, pods: u32) -> Result<[f64; 3]> {
 
 fn status(cluster: &Cluster) -> Result<Value> {
     call(cluster, 0, "maintenance/status", &json!({}))
-}
-
-/// Removes the member's files from the page cache, and leaves the rest of the cache alone.
-fn evict(cluster: &Cluster) -> Result<()> {
-    let data = cluster.data(0).to_string_lossy().into_owned();
-    shell::output("sync", &["--file-system", &data])?;
-    let dd = [
-        "dd",
-        "if={}",
-        "iflag=nocache",
-        "count=0",
-        "status=none",
-        ";",
-    ];
-    shell::output(
-        "find",
-        &[&[&*data, "-type", "f", "-exec"], &dd[..]].concat(),
-    )
-    .map(drop)
 }
