@@ -43,10 +43,12 @@ const (
 	// inFlightMax stands for the concurrency limits of the API servers. A write beyond it is not sent.
 	inFlightMax = 2000
 	// writeTimeout also is the latency that a failed write counts as.
-	writeTimeout  = 5 * time.Second
-	renewedLeases = 100
-	renewedTTL    = 10
-	pageSize      = 500
+	writeTimeout       = 5 * time.Second
+	renewedLeases      = 100
+	renewedTTL         = 10
+	pageSize           = 500
+	eventTTL           = 60
+	eventLeaseInterval = 10 * time.Second
 )
 
 var (
@@ -101,9 +103,10 @@ func main() {
 	members, eventWriters = connect(), connectWriters()
 	leases = create("/registry/leases/kube-node-lease/", 500, *nodes)
 	pods = create("/registry/pods/", 15000, *podCount)
-	eventLease.Store(grant(60))
+	eventLease.Store(grant(eventTTL))
 	revision.Store(pods.latest.Load())
 	go listPods()
+	go rotateEventLease()
 	for range renewedLeases {
 		go renew(grant(renewedTTL))
 	}
@@ -306,17 +309,21 @@ func succeeded(err error) bool {
 	return err == nil
 }
 
-// maintain gives later events a new lease, and compacts the history up to a revision.
-func maintain(upTo int64, compacts bool) {
-	member := members[int(upTo)%len(members)]
-	lease, err := pb.NewLeaseClient(member).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 60})
-	if succeeded(err) {
-		eventLease.Store(lease.ID)
+// rotateEventLease gives later events a new lease, long before the previous one expires.
+func rotateEventLease() {
+	for round := 0; ; round++ {
+		time.Sleep(eventLeaseInterval)
+		member := members[round%len(members)]
+		lease, err := pb.NewLeaseClient(member).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: eventTTL})
+		if succeeded(err) {
+			eventLease.Store(lease.ID)
+		}
 	}
-	if compacts {
-		_, err = pb.NewKVClient(member).Compact(ctx, &pb.CompactionRequest{Revision: upTo})
-		succeeded(err)
-	}
+}
+
+func compact(upTo int64) {
+	_, err := pb.NewKVClient(members[int(upTo)%len(members)]).Compact(ctx, &pb.CompactionRequest{Revision: upTo})
+	succeeded(err)
 }
 
 // listPods reads the next page of pods every second.
@@ -353,10 +360,12 @@ func step(rate, seconds float64, compacts bool) outcome {
 	var completed atomic.Int64
 	start, inFlight := time.Now(), make(chan struct{}, inFlightMax)
 	before := revision.Load()
-	all.Go(func() {
-		time.Sleep(time.Duration(seconds / 2 * float64(time.Second)))
-		maintain(before, compacts)
-	})
+	if compacts {
+		all.Go(func() {
+			time.Sleep(time.Duration(seconds / 2 * float64(time.Second)))
+			compact(before)
+		})
+	}
 	for n := range latencies {
 		due := start.Add(time.Duration(float64(n) / rate * float64(time.Second)))
 		time.Sleep(time.Until(due))
