@@ -19,7 +19,7 @@ use std::time::Duration;
 const REST_MIN: Duration = Duration::from_micros(200);
 /// How long the thread sleeps while it waits for a long read to finish or for a sync.
 const WAITING: Duration = Duration::from_millis(100);
-/// How often an idle thread checks for work. A compaction wakes it at once.
+/// How often an idle thread checks for work. A compaction of the whole store wakes it at once.
 const IDLE: Duration = Duration::from_millis(500);
 /// An unfinished response delays the pruning of its revisions by at most twice this time.
 const RESPONSE_GRACE_NS: u64 = 60_000_000_000;

@@ -53,10 +53,13 @@ pub struct Scrub {
 impl Scrub {
     pub fn new(driver: &Driver) -> Self {
         let log = driver.core.store().log();
+        // The page cache counts toward the limit, so reading more would evict what was read.
+        let state_bytes = driver.core.store().reader().memory().bytes;
+        let memory_bytes = driver.core.config().limits.memory_bytes;
+        let cache_bytes = memory_bytes.saturating_sub(state_bytes) / 4 * 3;
+
         Self {
-            warmer: log
-                .reader()
-                .warmer(driver.core.config().limits.memory_bytes),
+            warmer: log.reader().warmer(cache_bytes),
             history: log.scrubber(),
             wal: driver.disk.scrubber.clone(),
             disk_jobs: driver.disk.queue(),

@@ -10,7 +10,7 @@ use super::frames::Frames;
 use super::hold::{hold, must_move};
 use super::http2;
 use super::inflow::Inflow;
-use super::receive::{Pieces, RequestBody, discard, receive};
+use super::receive::{Pieces, RequestBody, receive_plain};
 use super::secure::{self, Accepted};
 use super::socket::ClientSocket;
 use super::windows::{FullWindow, Windows};
@@ -301,22 +301,17 @@ async fn send_payload(
 pub async fn collect(
     connection: &Connection,
     headers: &HeaderMap,
-    mut body: Pieces,
+    body: Pieces,
 ) -> Result<(Bytes, Option<Held>), BodyError> {
     if body.is_end_stream() {
         return Ok((Bytes::new(), None));
     }
     let bytes_max = connection.context.receive_bytes_max();
-    let check = |_: &[u8], so_far: usize| {
-        if so_far > bytes_max {
-            return Err(BodyError::TooLarge { bytes_max });
-        }
-        Ok(bytes_max)
+    let check = |so_far: usize| match so_far > bytes_max {
+        true => Err(BodyError::TooLarge { bytes_max }),
+        false => Ok(()),
     };
-    let received = receive(connection, headers, &mut body, check).await;
-    if let Err(BodyError::TooLarge { .. }) = &received {
-        tokio::spawn(discard(body));
-    }
+    let received = receive_plain(connection, headers, body, bytes_max, check).await;
     received.map(|(bytes, held)| (bytes, Some(held)))
 }
 

@@ -24,6 +24,7 @@ use std::fmt::Display;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -110,6 +111,28 @@ pub async fn receive<E: From<Unreceived>>(
     }
 }
 
+/// Like [`receive`], for a body outside gRPC. `check` gets the length so far, and rejects one above
+/// `bytes_max`. The client can then still send the rest.
+pub async fn receive_plain<E: From<Unreceived>>(
+    connection: &Connection,
+    headers: &HeaderMap,
+    mut body: Pieces,
+    bytes_max: usize,
+    check: impl Fn(usize) -> Result<(), E>,
+) -> Result<(Bytes, Held), E> {
+    let is_oversized = AtomicBool::new(false);
+    let limit = |_: &[u8], so_far: usize| {
+        is_oversized.store(so_far > bytes_max, Ordering::Relaxed);
+        check(so_far).map(|()| bytes_max)
+    };
+
+    let received = receive(connection, headers, &mut body, limit).await;
+    if is_oversized.into_inner() {
+        tokio::spawn(discard(body));
+    }
+    received
+}
+
 /// Waits for the memory of a body that has at most `whole_max` bytes.
 async fn reserve(
     connection: &Connection,
@@ -166,7 +189,7 @@ async fn hold_back(connection: &Connection, body: &mut Pieces, whole: &mut Block
 
 /// Reads the rest of a rejected body. Dropping it would reset the connection or the stream, and a
 /// client that first sends its whole request would never read the response.
-pub async fn discard(mut body: Pieces) {
+async fn discard(mut body: Pieces) {
     let began = Instant::now();
     let mut bytes = 0;
     while bytes < DISCARDED_BYTES_MAX

@@ -8,7 +8,7 @@ use super::render::render;
 use super::reply::{self, Payload};
 use super::websocket;
 use crate::server::conn::connection::{Connection, READ_ONLY};
-use crate::server::conn::receive::{Pieces, receive, split};
+use crate::server::conn::receive::{Pieces, receive_plain, split};
 use crate::server::counting::Counted;
 use crate::server::grpc;
 use crate::server::grpc::frame::Message;
@@ -76,12 +76,12 @@ async fn unary(
     connection: &Connection,
     method: &Method,
     head: &request::Parts,
-    mut body: Pieces,
+    body: Pieces,
 ) -> Result<Payload, Status> {
     let described = describe(method);
     let bytes_max = json_bytes_max(connection);
-    let check = |_: &[u8], so_far| check_size(so_far, bytes_max).map(|()| bytes_max);
-    let (json, held) = receive(connection, &head.headers, &mut body, check).await?;
+    let check = |so_far| check_size(so_far, bytes_max);
+    let (json, held) = receive_plain(connection, &head.headers, body, bytes_max, check).await?;
     let message = Message {
         bytes: from_json(described.input(), &json)?,
         held: Some(held),

@@ -1,9 +1,11 @@
 //! Tests a member whose values are not in the page cache.
 
-use super::service;
-use crate::service::{Terms, Watch};
+use super::service_with_clock;
+use crate::service::budget::tests::ManualTimers;
+use crate::service::{Terms, Watch, WatchPayload};
+use futures_util::FutureExt;
 use quorate_base::env::hooked::{Hooks, Operation};
-use quorate_kv::{Caller, Interval, Put, RangeRequest};
+use quorate_kv::{Caller, Compact, Interval, Pruned, Put, RangeRequest};
 use quorate_member::testing::solo::Solo;
 use quorate_support::wait;
 use std::io;
@@ -11,15 +13,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(60);
-
+/// A disk without a page cache.
 #[derive(Default)]
-struct Slow {
-    is_stalled: AtomicBool,
+struct Cold {
     was_read: AtomicBool,
 }
 
-impl Hooks for Slow {
+impl Hooks for Cold {
     fn around<T>(
         &self,
         _: Operation<'_>,
@@ -35,50 +35,78 @@ impl Hooks for Slow {
 
     fn before_read(&self) {
         self.was_read.store(true, Ordering::Relaxed);
-        let is_open = || !self.is_stalled.load(Ordering::Relaxed);
-        wait::until("the disk", 2 * PATIENCE, is_open).unwrap();
+    }
+}
+
+impl Cold {
+    /// Waits until the key's value is only on the disk.
+    fn await_flush(&self, solo: &Solo, key: &'static str) {
+        let reader = solo.handle.reader().unwrap();
+        let request = RangeRequest::new(Interval::Key(key.into()));
+        let flushed = wait::until("the flush", Duration::from_secs(60), || {
+            self.was_read.store(false, Ordering::Relaxed);
+            reader.range(&request).unwrap();
+            self.was_read.load(Ordering::Relaxed)
+        });
+        flushed.unwrap();
     }
 }
 
 #[tokio::test]
-async fn cold_previous_value_delays_only_the_watchers_that_need_it() {
-    let disk = Arc::new(Slow::default());
-    let solo = Solo::hooked(Arc::clone(&disk));
-    let service = service(&solo, None, |_| {});
-    let client = service.client(Caller::NODE);
-    let call = client.call(Terms::default());
+async fn cold_previous_value_delays_only_its_watchers_and_ends_none() {
+    for asks_for_progress in [true, false] {
+        let disk = Arc::new(Cold::default());
+        let mut solo = Solo::hooked(Arc::clone(&disk));
+        let seconds = tokio::sync::watch::Sender::new(0);
+        let clock = Arc::new(ManualTimers(seconds.clone()));
+        let service = service_with_clock(&solo, None, clock, |_| {});
+        let client = service.client(Caller::NODE);
+        let call = client.call(Terms::default());
+        call.put(Put::new("pod", vec![1; 2000])).await.unwrap();
+        disk.await_flush(&solo, "pod");
 
-    call.put(Put::new("pod", vec![1; 2000])).await.unwrap();
-    let reader = solo.handle.reader().unwrap();
-    let flushed = wait::until("the value to leave memory", PATIENCE, || {
-        disk.was_read.store(false, Ordering::Relaxed);
-        reader
-            .range(&RangeRequest::new(Interval::Key("pod".into())))
-            .unwrap();
-        disk.was_read.load(Ordering::Relaxed)
-    });
-    flushed.unwrap();
-
-    let watch = async |key: &'static str| {
-        let watch = Watch {
-            prev_kv: true,
-            ..Watch::new(Interval::Key(key.into()))
+        let watch = async |key: &'static str| {
+            let watch = Watch {
+                prev_kv: true,
+                ..Watch::new(Interval::Key(key.into()))
+            };
+            let stream = call.watch_one(watch).await.unwrap();
+            assert!(stream.next().await.unwrap()[0].events().is_empty());
+            stream
         };
-        let stream = call.watch_one(watch).await.unwrap();
-        assert!(stream.next().await.unwrap()[0].events().is_empty());
-        stream
-    };
-    let pods = watch("pod").await;
-    let leases = watch("lease").await;
+        let pods = watch("pod").await;
+        let leases = watch("lease").await;
 
-    disk.is_stalled.store(true, Ordering::Relaxed);
-    call.put(Put::new("pod", "new")).await.unwrap();
-    call.put(Put::new("lease", "new")).await.unwrap();
-    let lease = tokio::time::timeout(PATIENCE, leases.next()).await;
-    disk.is_stalled.store(false, Ordering::Relaxed);
-    assert_eq!(lease.unwrap().unwrap()[0].events().len(), 1);
+        // The second update has its previous value in memory, but must not overtake the first.
+        for value in ["second", "third"] {
+            call.put(Put::new("pod", value)).await.unwrap();
+        }
+        let (revision, _) = call.put(Put::new("lease", "new")).await.unwrap();
+        assert_eq!(leases.next().await.unwrap()[0].events().len(), 1);
+        assert!(pods.next().now_or_never().is_none());
 
-    let pod = pods.next().await.unwrap();
-    let previous = pod[0].events()[0].event.prev_kv.as_ref().unwrap();
-    assert_eq!(previous.value.len(), 2000);
+        let physical = false;
+        call.compact(Compact { revision, physical }).await.unwrap();
+        while solo.compactor.step(1 << 20).unwrap() == Pruned::Worked {}
+
+        if asks_for_progress {
+            leases.request_progress();
+            let progress = leases.next().await.unwrap().remove(0);
+            assert!(matches!(progress.news, WatchPayload::Progress));
+        } else {
+            seconds.send_replace(1);
+        }
+
+        let mut previous = Vec::new();
+        while previous.len() < 2 {
+            let responses = pods.next().await.unwrap();
+            let events = responses.iter().flat_map(|it| it.events());
+            previous.extend(events.map(|it| it.event.prev_kv.as_ref().unwrap().value.len()));
+        }
+        assert_eq!(previous, [2000, "second".len()]);
+
+        // The dispatcher's thread ends at its next tick.
+        drop((pods, leases));
+        seconds.send_replace(2);
+    }
 }

@@ -236,20 +236,24 @@ async fn gzip_requests_are_accepted_unless_oversized_or_corrupt() {
 async fn client_can_finish_an_oversized_http_2_body_before_it_reads_the_error() {
     let served = small();
     let mut client = connect(&served, 65_535).await;
-    let request = Request::put("http://localhost/key/k").body(()).unwrap();
-    let (response, mut body) = client.send_request(request, false).unwrap();
-    body.send_data(vec![b' '; 700_000].into(), false).unwrap();
-    let response = response.await.unwrap();
-    assert_eq!(response.status(), 413);
+    for request in [
+        Request::put("http://localhost/key/k"),
+        Request::post("http://localhost/v3/kv/put"),
+    ] {
+        let (response, mut body) = client
+            .send_request(request.body(()).unwrap(), false)
+            .unwrap();
 
-    // The rest is larger than any window, so the member has to read it.
-    for _ in 0..200 {
-        body.reserve_capacity(10_000);
-        while body.capacity() < 10_000 {
-            let grown = std::future::poll_fn(|task| body.poll_capacity(task)).await;
-            grown.expect("the stream is open").unwrap();
+        // This is larger than the limit and any window, so the member has to read it.
+        for _ in 0..500 {
+            body.reserve_capacity(10_000);
+            while body.capacity() < 10_000 {
+                let grown = std::future::poll_fn(|task| body.poll_capacity(task)).await;
+                grown.expect("the stream is open").unwrap();
+            }
+            body.send_data(vec![b' '; 10_000].into(), false).unwrap();
         }
-        body.send_data(vec![b' '; 10_000].into(), false).unwrap();
+        assert!(response.await.unwrap().status().is_client_error());
     }
 }
 

@@ -1,19 +1,18 @@
 //! The thread that reads each new revision once and delivers its events to the live watchers. It
 //! runs while there are streams, and also drives their timers.
 //!
-//! If a revision is too large, or a previous value is not cached, the affected watchers fall behind
-//! and read it themselves, within their connection's budget. The events for a large group of
-//! watchers are delayed briefly, so that several revisions share a response. Other groups are not
-//! delayed.
+//! If a revision is too expensive to deliver, the affected watchers fall behind and read it
+//! themselves, within their connection's budget. `held` has the events that wait for a moment.
 
 use super::groups::Match;
+use super::held::HeldEvents;
 use super::types::{EventList, SharedEvent};
 use crate::service::call::Service;
 use crate::service::errors::{self, Status};
 use bytes::Bytes;
 use quorate_base::env::threads::wait_for;
 use quorate_kv::{self as kv, Cursor, Event, Interval, Reader, Revision, Write};
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::mem::take;
 use std::pin::pin;
 use std::sync::Arc;
@@ -26,11 +25,6 @@ const BATCH_REVISIONS: usize = 64;
 const DELETED_KEYS_MAX: u64 = 4096;
 /// The memory limit for one revision's events. Their previous values have the same limit again.
 const REVISION_BYTES_MAX: usize = 4 << 20;
-/// The memory limit for events that are delayed to batch them for large watcher groups.
-const HELD_BYTES_MAX: usize = 64 << 10;
-/// The pause after a delivery to a large watcher group, in µs per watcher, and its maximum.
-const RESPONSE_US: u64 = 30;
-const PAUSE_US_MAX: u64 = 10_000;
 const ALL_KEYS: Interval = Interval::From(Bytes::new());
 
 pub struct Dispatcher {
@@ -61,18 +55,14 @@ impl Dispatcher {
         loop {
             let serves = self.follow_state();
             let has_more = serves.is_ok() && self.dispatch_batch();
-            let now_us = self.service.clock.monotonic_ns() / 1000;
-            if now_us >= self.held.due_us {
-                self.held.deliver(&self.service);
+            if let Some((_, cursor)) = &mut self.source {
+                self.held.deliver_due(&self.service, cursor);
             }
             if !self.finish_batch(&serves) {
                 return;
             }
             if !has_more {
-                let wait_us = match self.held.lists.is_empty() {
-                    true => TICK_MS * 1000,
-                    false => self.held.due_us.saturating_sub(now_us),
-                };
+                let wait_us = self.held.wait_us(&self.service).unwrap_or(TICK_MS * 1000);
                 let mut applied = pin!(self.service.handle.applied().notified());
                 wait_for(&mut applied, Duration::from_micros(wait_us));
             }
@@ -90,7 +80,9 @@ impl Dispatcher {
         }
         let is_served =
             |ours: &Arc<Reader>| reader.as_ref().is_some_and(|it| Arc::ptr_eq(it, ours));
-        self.source.take_if(|(ours, _)| !is_served(ours));
+        if let Some((_, cursor)) = self.source.take_if(|(ours, _)| !is_served(ours)) {
+            self.held.flush(&self.service, &cursor);
+        }
         if let (None, Some(reader)) = (&self.source, reader) {
             match reader.cursor(Revision(self.delivered.0 + 1)) {
                 Ok(cursor) => self.source = Some((reader, cursor)),
@@ -103,7 +95,6 @@ impl Dispatcher {
     /// Skips to the latest revision, because the next one is compacted or unreadable. All watchers
     /// fall behind, and each gets the error from its own replay.
     fn skip_to_end(&mut self, reader: Arc<Reader>) {
-        self.held.deliver(&self.service);
         let cursor = reader.cursor_at_end();
         let mut hub = self.service.hub.lock();
         hub.fall_behind_in(&ALL_KEYS, Revision(self.delivered.0 + 1));
@@ -125,8 +116,8 @@ impl Dispatcher {
             }
             self.delivered = cursor.revision();
         }
-        cursor.release();
         if outcome.is_err() {
+            self.held.flush(&self.service, cursor);
             let reader = Arc::clone(reader);
             self.skip_to_end(reader);
         }
@@ -142,7 +133,7 @@ impl Dispatcher {
             if let Err(error) = serves {
                 hub.fail(error);
                 hub.position = None;
-            } else if self.held.lists.is_empty() {
+            } else if self.held.is_empty() {
                 // Send progress only if no events are being delayed, so it cannot overtake them.
                 hub.queued = self.delivered;
                 hub.answer_progress(self.delivered, is_tick);
@@ -157,31 +148,6 @@ impl Dispatcher {
             service.handle.set_watched(hub.position.is_some());
             hub.position.is_some()
         })
-    }
-}
-
-/// Events that are batched for large groups of watchers until the pause between deliveries ends.
-#[derive(Default)]
-struct HeldEvents {
-    lists: BTreeMap<u64, Vec<Arc<SharedEvent>>>,
-    bytes: usize,
-    /// The size of the largest group in `lists`.
-    crowd: usize,
-    due_us: u64,
-}
-
-impl HeldEvents {
-    fn deliver(&mut self, service: &Service) {
-        if self.lists.is_empty() {
-            return;
-        }
-        let Self { lists, crowd, .. } = take(self);
-        let mut hub = service.hub.lock();
-        for (group, events) in lists {
-            hub.deliver(group, &EventList::new(&events));
-        }
-        let pause_us = (crowd as u64 * RESPONSE_US).min(PAUSE_US_MAX);
-        self.due_us = service.clock.monotonic_ns() / 1000 + pause_us;
     }
 }
 
@@ -252,7 +218,7 @@ fn dispatch_next(
     let matches = loop {
         if collected.omitted.is_some() {
             // Deliver the held events of earlier revisions before the watchers start to replay.
-            held.deliver(service);
+            held.flush(service, cursor);
         }
         // Lock once for both calls, so that no watcher catches up in between and misses events.
         let mut hub = service.hub.lock();
@@ -270,10 +236,13 @@ fn dispatch_next(
     let mut variants = Variants::new(&collected.events);
     for found in matches {
         match variants.list(cursor, &found, bytes_max) {
-            Some(list) => hand_out(service, &found, &list, held),
+            Some(list) if held.is_cold(found.group) || variants.is_cold(&found) => {
+                held.await_previous(service, cursor, &found, &list, bytes_max);
+            }
+            Some(list) => held.hand_out(service, found.group, found.watchers, &list),
             // Only this group must replay, because earlier groups already have the revision.
             None => {
-                held.deliver(service);
+                held.flush(service, cursor);
                 service.hub.lock().group_falls_behind(found.group, revision);
             }
         }
@@ -281,29 +250,13 @@ fn dispatch_next(
     Ok(true)
 }
 
-fn hand_out(service: &Service, found: &Match, list: &EventList, held: &mut HeldEvents) {
-    let is_held =
-        found.watchers >= service.config.watch_crowd || held.lists.contains_key(&found.group);
-    if !is_held {
-        return service.hub.lock().deliver(found.group, list);
-    }
-    // Flush early, so that a batched response stays far below the clients' message size limit.
-    if held.bytes + list.bytes > HELD_BYTES_MAX {
-        held.deliver(service);
-    }
-    held.lists
-        .entry(found.group)
-        .or_default()
-        .extend_from_slice(&list.events);
-    held.bytes += list.bytes;
-    held.crowd = held.crowd.max(found.watchers);
-}
-
 /// Caches each event of a revision in two forms, without and with its previous value, on demand.
 struct Variants<'a> {
     events: &'a [Event],
     shared: Vec<[Option<Arc<SharedEvent>>; 2]>,
     previous_bytes: usize,
+    /// The positions of the events that lack their previous value, because it is not cached.
+    cold: BTreeSet<usize>,
 }
 
 impl<'a> Variants<'a> {
@@ -312,11 +265,16 @@ impl<'a> Variants<'a> {
             events,
             shared: Vec::new(),
             previous_bytes: 0,
+            cold: BTreeSet::new(),
         }
     }
 
-    /// Returns a watcher group's events, or `None` if their previous values are too large or
-    /// not cached.
+    /// Returns whether the group's list lacks a previous value.
+    fn is_cold(&self, found: &Match) -> bool {
+        found.prev_kv && found.events.iter().any(|at| self.cold.contains(at))
+    }
+
+    /// Returns a watcher group's events, or `None` if their previous values are too large.
     fn list(&mut self, cursor: &Cursor, found: &Match, bytes_max: usize) -> Option<EventList> {
         self.shared.resize_with(self.events.len(), Default::default);
         let mut list = Vec::with_capacity(found.events.len());
@@ -326,8 +284,11 @@ impl<'a> Variants<'a> {
                 let mut event = self.events[at].clone();
                 if found.prev_kv {
                     self.previous_bytes += cursor.previous_bytes(&event);
-                    if self.previous_bytes > bytes_max || !cursor.add_cached_previous(&mut event) {
+                    if self.previous_bytes > bytes_max {
                         return None;
+                    }
+                    if !cursor.add_cached_previous(&mut event) {
+                        self.cold.insert(at);
                     }
                 }
                 *variant = Some(SharedEvent::new(event));

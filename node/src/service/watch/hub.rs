@@ -413,6 +413,10 @@ impl Hub {
         self.asking.entry(stream).or_insert(current);
     }
 
+    pub fn is_asked_for_progress(&self) -> bool {
+        !self.asking.is_empty()
+    }
+
     /// Responds to the progress requests of streams whose watchers have all received everything up
     /// to `delivered`. As in etcd, a stream gets no response if it has no watchers, or one that
     /// starts at a future revision.

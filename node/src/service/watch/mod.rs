@@ -16,6 +16,7 @@
 
 mod dispatcher;
 mod groups;
+mod held;
 pub mod hub;
 mod interests;
 mod outbox;
