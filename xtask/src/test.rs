@@ -18,6 +18,8 @@ use std::time::{Duration, Instant};
 /// The directories of the packages whose tests depend on real time.
 const REAL_TIME: [&str; 3] = ["cli", "node/member", "node"];
 const SLOWEST: usize = 15;
+/// The most lines of a test binary that wait to be read.
+const LINES_MAX: usize = 64;
 const SWEEPS: &str = "xtask/sweeps.txt";
 /// The time after which a test counts as hung. The longest sweep takes about two minutes.
 const TEST_TIMEOUT: Duration = Duration::from_mins(10);
@@ -166,7 +168,7 @@ fn run_suite(suite: &Suite, niceness: u8, threads: usize) -> Result<Vec<Outcome>
         .with_context(|| format!("cannot start the tests of {}", suite.name))?;
 
     let output = BufReader::new(child.stdout.take().context("no pipe")?);
-    let (sender, lines) = mpsc::channel();
+    let (sender, lines) = mpsc::sync_channel(LINES_MAX);
     std::thread::spawn(move || {
         let mut lines = output.split(b'\n').map_while(Result::ok);
         lines.try_for_each(|line| sender.send(String::from_utf8_lossy(&line).into_owned()))
@@ -300,7 +302,7 @@ mod tests {
 
     #[test]
     fn hung_test_fails_with_its_name() {
-        let (sender, lines) = mpsc::channel();
+        let (sender, lines) = mpsc::sync_channel(LINES_MAX);
         for (name, event) in [("quick", "started"), ("stuck", "started"), ("quick", "ok")] {
             let line = format!(r#"{{"type":"test","name":"{name}","event":"{event}"}}"#);
             sender.send(line).unwrap();

@@ -39,7 +39,7 @@ impl Standby {
     pub fn force(self, text: &str) -> Value {
         shell::signal(self.0.id(), "USR1").expect("it runs");
         let log = || shell::read(&self.1).expect("it exists");
-        // The message is written in several pieces, and these are its last words.
+        // The message is written in several pieces, and this is the last one.
         wait_for("the rejection", || log().contains("` again."));
         assert!(log().contains(text), "{}", log());
         self.end("USR1").expect("it is promoted")

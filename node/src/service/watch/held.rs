@@ -79,7 +79,7 @@ impl HeldEvents {
         self.crowd = self.crowd.max(watchers);
     }
 
-    /// Keeps a revision's events until they and the group's earlier ones have their previous values.
+    /// Keeps a revision's events until they and all earlier ones have their previous values.
     pub fn await_previous(
         &mut self,
         service: &Service,

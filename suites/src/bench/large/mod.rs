@@ -1,5 +1,7 @@
-//! Finds the highest write rate of a very large Kubernetes cluster that each server sustains between
-//! zones, and then offers twice that rate. `suites/go/large/large.go` describes the load.
+//! Finds the highest write rate of a very large Kubernetes cluster that each server sustains
+//! between zones, and then offers twice that rate.
+//!
+//! `suites/go/large/large.go` describes the load.
 
 mod generator;
 mod sustained;

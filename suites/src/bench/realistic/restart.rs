@@ -1,4 +1,4 @@
-//! Measures how long kube-apiserver waits after a restart: for its watchers, and for its first list.
+//! Measures how long kube-apiserver waits after a restart: for its watchers and its first list.
 
 use super::{ROUND_TRIP, Zones};
 use crate::bench::compare::BELOW_ETCD;

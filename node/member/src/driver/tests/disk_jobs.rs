@@ -230,8 +230,8 @@ fn f12_revision_log_that_exceeds_a_quota_does_not_count_as_a_hung_disk() {
 fn applied_compaction_wakes_the_compactor() {
     let new = member();
     let (mut driver, mut owner, clock) = started(&deposed(&new), &new);
-    let (stepped, steps) = std::sync::mpsc::channel();
-    let step = move || stepped.send(()).ok().map(|()| Duration::from_hours(1));
+    let (stepped, steps) = std::sync::mpsc::sync_channel(2);
+    let step = move || stepped.try_send(()).ok().map(|()| Duration::from_hours(1));
     driver.background = vec![BackgroundThread::start("compaction", step).unwrap()];
     steps.recv().unwrap();
 
