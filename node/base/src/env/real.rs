@@ -19,6 +19,7 @@ use std::fs::{DirBuilder, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Only the owner can access new files and directories.
@@ -210,6 +211,7 @@ impl Disk for RealDisk {
         };
         Ok(Box::new(RealFile {
             file: options.open(self.path(path))?,
+            may_be_locked: AtomicBool::new(false),
         }))
     }
 
@@ -303,6 +305,16 @@ fn create_with_parents(dir: &Path) -> io::Result<()> {
 
 struct RealFile {
     file: std::fs::File,
+    may_be_locked: AtomicBool,
+}
+
+impl Drop for RealFile {
+    fn drop(&mut self) {
+        // Closing is not enough, because a child that is starting has a copy of the descriptor.
+        if *self.may_be_locked.get_mut() {
+            let _ = self.file.unlock();
+        }
+    }
 }
 
 impl File for RealFile {
@@ -362,16 +374,17 @@ impl File for RealFile {
     }
 
     fn try_lock(&self) -> io::Result<bool> {
-        try_flock(&self.file, FlockOperation::NonBlockingLockExclusive)
+        try_flock(self, FlockOperation::NonBlockingLockExclusive)
     }
 
     fn try_lock_shared(&self) -> io::Result<bool> {
-        try_flock(&self.file, FlockOperation::NonBlockingLockShared)
+        try_flock(self, FlockOperation::NonBlockingLockShared)
     }
 }
 
-fn try_flock(file: &std::fs::File, operation: FlockOperation) -> io::Result<bool> {
-    match rustix::fs::flock(file, operation) {
+fn try_flock(file: &RealFile, operation: FlockOperation) -> io::Result<bool> {
+    file.may_be_locked.store(true, Ordering::Relaxed);
+    match rustix::fs::flock(&file.file, operation) {
         Ok(()) => Ok(true),
         Err(rustix::io::Errno::WOULDBLOCK) => Ok(false),
         Err(errno) => Err(errno.into()),
@@ -446,6 +459,20 @@ mod tests {
         assert!(!second.try_lock().unwrap());
         drop(first);
         assert!(second.try_lock().unwrap());
+    }
+
+    #[test]
+    fn file_lock_is_released_while_a_child_has_its_descriptor() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let inherited = file.reopen().unwrap();
+        let first = RealFile {
+            file: inherited.try_clone().unwrap(),
+            may_be_locked: AtomicBool::new(false),
+        };
+        assert!(first.try_lock().unwrap());
+
+        drop(first);
+        file.as_file().try_lock().unwrap();
     }
 
     #[test]

@@ -13,8 +13,14 @@ use super::{Error, files};
 /// The lock, held until it is dropped or the process ends, however it ends.
 #[derive(Debug)]
 pub(super) struct Lock {
-    // Closing the file releases the lock. Child processes do not inherit it.
-    _file: File,
+    file: File,
+}
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Closing is not enough, because a child that is starting has a copy of the descriptor.
+        let _ = self.file.unlock();
+    }
 }
 
 impl Lock {
@@ -46,7 +52,7 @@ impl Lock {
         file.set_len(0).map_err(wrong)?;
         file.rewind().map_err(wrong)?;
         writeln!(file, "{}", std::process::id()).map_err(wrong)?;
-        Ok(Lock { _file: file })
+        Ok(Lock { file })
     }
 }
 
@@ -63,6 +69,7 @@ mod tests {
             refused.contains(&format!("process {}", std::process::id())),
             "{refused}"
         );
+        let _inherited = first.file.try_clone().unwrap();
         drop(first);
         assert!(Lock::take(dir.path()).is_ok());
     }
