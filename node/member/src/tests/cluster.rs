@@ -117,6 +117,12 @@ impl TestCluster {
             state: InitialState::New,
             token: "test".to_owned(),
         });
+
+        // A quorum can elect a leader while the last member still creates its files.
+        let has_joined = |status: &Arc<MemberStatus>| status.phase == Phase::Joined;
+        cluster.wait("all members to join", PATIENCE, || {
+            cluster.statuses().iter().all(has_joined)
+        });
         cluster.await_leader();
         cluster
     }
