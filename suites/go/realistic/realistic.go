@@ -34,6 +34,7 @@ import (
 
 const (
 	smallBytes = 256
+	smallKeys  = 5000
 	podBytes   = 15000
 	pageSize   = 500
 	// peakClients is the number of puts in flight at the peak rate.
@@ -50,7 +51,7 @@ var (
 
 	ctx      = context.Background()
 	security *tls.Config
-	members  []pb.KVClient
+	members  []*pipeline.Client
 	// noise is the source of all values. It cannot be compressed.
 	noise = make([]byte, 1<<20)
 )
@@ -70,7 +71,7 @@ func main() {
 		security = certs.Client(*certificates)
 	}
 	for endpoint := range strings.SplitSeq(*endpoints, ",") {
-		members = append(members, pb.NewKVClient(pipeline.New(endpoint, security)))
+		members = append(members, pipeline.New(endpoint, security))
 	}
 
 	load, exists := loads[flag.Arg(0)]
@@ -89,19 +90,23 @@ func main() {
 // begin opens the connections, and starts the measurement.
 func begin() {
 	for _, member := range members {
-		must.Get(member.Range(ctx, &pb.RangeRequest{Key: []byte("/")}))
+		must.Get(pb.NewKVClient(member).Range(ctx, &pb.RangeRequest{Key: []byte("/")}))
 	}
 	fmt.Println("begin")
 	began = time.Now()
 }
 
+// object returns the request that writes object n of a resource.
+func object(resource string, n, bytes int) *pb.PutRequest {
+	key := fmt.Appendf(nil, "/registry/%s/%08d", resource, n)
+	return &pb.PutRequest{Key: key, Value: noise[n*61%(len(noise)-bytes):][:bytes]}
+}
+
 // put writes object n of a resource, and returns the latency.
 func put(resource string, n, bytes int) time.Duration {
-	key := fmt.Appendf(nil, "/registry/%s/%08d", resource, n)
-	value := noise[n*61%(len(noise)-bytes):][:bytes]
-
+	request := object(resource, n, bytes)
 	start := time.Now()
-	must.Get(members[n%len(members)].Put(ctx, &pb.PutRequest{Key: key, Value: value}))
+	must.Get(pb.NewKVClient(members[n%len(members)]).Put(ctx, request))
 	return time.Since(start)
 }
 
@@ -141,11 +146,32 @@ func independentWrites() []time.Duration {
 	return latencies
 }
 
-func putSmall(n int) time.Duration { return put("leases", n%5000, smallBytes) }
+func putSmall(n int) time.Duration { return put("leases", n%smallKeys, smallBytes) }
 
+// peak sends all puts from one goroutine, because waking one for each would cost more than the rest.
 func peak() []time.Duration {
+	var requests [smallKeys][]byte
+	for n := range requests {
+		requests[n] = must.Get(pipeline.Encode(object("leases", n, smallBytes)))
+	}
+	latencies := make([]time.Duration, *count)
+	inFlight := make(chan struct{}, peakClients)
 	begin()
-	return concurrently(peakClients, *count, putSmall)
+
+	for n := range latencies {
+		inFlight <- struct{}{}
+		start := time.Now()
+		must.Do(members[n%len(members)].Start(pb.KV_Put_FullMethodName, requests[n%smallKeys], func(err error) {
+			must.Do(err)
+			latencies[n] = time.Since(start)
+			<-inFlight
+		}))
+	}
+
+	for range peakClients {
+		inFlight <- struct{}{}
+	}
+	return latencies
 }
 
 func fill() []time.Duration {

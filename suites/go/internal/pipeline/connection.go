@@ -32,7 +32,8 @@ var errNotAccepted = errors.New("the connection has closed before the call")
 
 type call struct {
 	body []byte
-	done chan error
+	// done runs while the connection's mutex is held.
+	done func(error)
 }
 
 type connection struct {
@@ -51,6 +52,12 @@ type connection struct {
 	frames     *http2.Framer
 	block      bytes.Buffer
 	fields     *hpack.Encoder
+	method     string
+	repeats    int
+	// response decodes the headers of responses, and isOK is whether the last had a status of 0.
+	response *hpack.Decoder
+	isOK     bool
+	message  string
 }
 
 func dial(endpoint string, security *tls.Config) (*connection, error) {
@@ -71,6 +78,7 @@ func dial(endpoint string, security *tls.Config) (*connection, error) {
 	c.calls = map[uint32]*call{}
 	c.frames = http2.NewFramer(&c.output, nil)
 	c.fields = hpack.NewEncoder(&c.block)
+	c.response = hpack.NewDecoder(tableBytes, c.takeField)
 
 	c.output.WriteString(http2.ClientPreface)
 	must.Do(c.frames.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: receiveWindow}))
@@ -81,14 +89,15 @@ func dial(endpoint string, security *tls.Config) (*connection, error) {
 }
 
 func (c *connection) call(ctx context.Context, method string, message []byte) ([]byte, error) {
-	sent := &call{done: make(chan error, 1)}
+	done := make(chan error, 1)
+	sent := &call{done: func(err error) { done <- err }}
 	stream, err := c.send(sent, method, message)
 	if err != nil {
 		return nil, err
 	}
 
 	select {
-	case err := <-sent.done:
+	case err := <-done:
 		return sent.body, err
 	case <-ctx.Done():
 		c.mutex.Lock()
@@ -114,6 +123,20 @@ func (c *connection) send(sent *call, method string, message []byte) (uint32, er
 	c.window -= len(message)
 	c.calls[stream] = sent
 
+	must.Do(c.frames.WriteHeaders(http2.HeadersFrameParam{StreamID: stream, BlockFragment: c.headers(method), EndHeaders: true}))
+	must.Do(c.frames.WriteData(stream, true, message))
+	return stream, nil
+}
+
+// headers encodes the headers of a call. From a method's second call in a row, they stay the same.
+func (c *connection) headers(method string) []byte {
+	if method != c.method {
+		c.method, c.repeats = method, 0
+	}
+	if c.repeats++; c.repeats > 2 {
+		return c.block.Bytes()
+	}
+
 	c.block.Reset()
 	for _, field := range [...][2]string{
 		{":method", "POST"}, {":scheme", "http"}, {":path", method}, {":authority", "member"},
@@ -121,9 +144,7 @@ func (c *connection) send(sent *call, method string, message []byte) (uint32, er
 	} {
 		must.Do(c.fields.WriteField(hpack.HeaderField{Name: field[0], Value: field[1]}))
 	}
-	must.Do(c.frames.WriteHeaders(http2.HeadersFrameParam{StreamID: stream, BlockFragment: c.block.Bytes(), EndHeaders: true}))
-	must.Do(c.frames.WriteData(stream, true, message))
-	return stream, nil
+	return c.block.Bytes()
 }
 
 func (c *connection) unlockAndFlush() {
@@ -157,7 +178,6 @@ func (c *connection) write() {
 func (c *connection) read() {
 	defer c.socket.Close()
 	frames := http2.NewFramer(nil, bufio.NewReaderSize(c.socket, 64<<10))
-	frames.ReadMetaHeaders = hpack.NewDecoder(tableBytes, nil)
 	frames.SetReuseFrames()
 
 	for {
@@ -183,9 +203,11 @@ func (c *connection) take(frame http2.Frame) {
 			must.Do(c.frames.WriteWindowUpdate(0, uint32(c.received)))
 			c.received = 0
 		}
-	case *http2.MetaHeadersFrame:
+	case *http2.HeadersFrame:
+		c.isOK, c.message = false, ""
+		must.Get(c.response.Write(frame.HeaderBlockFragment()))
 		if frame.StreamEnded() {
-			c.finish(frame.StreamID, statusOf(frame.Fields))
+			c.finish(frame.StreamID, c.status())
 		}
 	case *http2.RSTStreamFrame:
 		c.finish(frame.StreamID, fmt.Errorf("the stream was reset with %v", frame.ErrCode))
@@ -221,16 +243,23 @@ func (c *connection) closeAfter(last uint32, err error) {
 func (c *connection) finish(stream uint32, err error) {
 	if call := c.calls[stream]; call != nil {
 		delete(c.calls, stream)
-		call.done <- err
+		call.done(err)
 	}
 }
 
-// statusOf returns the error in a call's trailers, or nil.
-func statusOf(trailers []hpack.HeaderField) error {
-	for _, field := range trailers {
-		if field.Name == "grpc-status" && field.Value == "0" {
-			return nil
-		}
+func (c *connection) takeField(field hpack.HeaderField) {
+	switch field.Name {
+	case "grpc-status":
+		c.isOK = field.Value == "0"
+	case "grpc-message":
+		c.message = field.Value
 	}
-	return fmt.Errorf("the call has failed: %v", trailers)
+}
+
+// status returns the error in the last trailers, or nil.
+func (c *connection) status() error {
+	if c.isOK {
+		return nil
+	}
+	return fmt.Errorf("the call has failed: %s", c.message)
 }

@@ -33,14 +33,10 @@ func New(endpoint string, security *tls.Config) *Client {
 
 // Invoke sends a call, and repeats it on a new connection if the member has not accepted it.
 func (c *Client) Invoke(ctx context.Context, method string, request, response any, _ ...grpc.CallOption) error {
-	message, err := proto.MarshalOptions{}.MarshalAppend(make([]byte, prefixBytes), request.(proto.Message))
+	message, err := Encode(request.(proto.Message))
 	if err != nil {
 		return err
 	}
-	if len(message) > frameBytesMax {
-		return errors.New("the request does not fit into one frame")
-	}
-	binary.BigEndian.PutUint32(message[1:], uint32(len(message)-prefixBytes))
 
 	for {
 		connection, err := c.connect()
@@ -56,6 +52,29 @@ func (c *Client) Invoke(ctx context.Context, method string, request, response an
 			return err
 		}
 	}
+}
+
+// Start sends an encoded request without waiting, and without a second attempt. The function done
+// must not block or call the client.
+func (c *Client) Start(method string, message []byte, done func(error)) error {
+	connection, err := c.connect()
+	if err == nil {
+		_, err = connection.send(&call{done: done}, method, message)
+	}
+	return err
+}
+
+// Encode returns a request as a gRPC message.
+func Encode(request proto.Message) ([]byte, error) {
+	message, err := proto.MarshalOptions{}.MarshalAppend(make([]byte, prefixBytes), request)
+	if err != nil {
+		return nil, err
+	}
+	if len(message) > frameBytesMax {
+		return nil, errors.New("the request does not fit into one frame")
+	}
+	binary.BigEndian.PutUint32(message[1:], uint32(len(message)-prefixBytes))
+	return message, nil
 }
 
 // NewStream always fails.

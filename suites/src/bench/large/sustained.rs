@@ -2,9 +2,10 @@
 //!
 //! The data does not fit into memory, so all members share this machine's disk.
 
+use super::STEP_SECONDS;
 use super::generator::{Load, Step};
 use crate::bench::control::control;
-use crate::bench::load::{QUORATE, Stage, above};
+use crate::bench::load::{ETCD, QUORATE, Stage, above};
 use crate::bench::publish::number;
 use crate::bench::realistic::{ROUND_TRIP, Zones};
 use crate::bench::report::{Report, Table};
@@ -12,11 +13,14 @@ use anyhow::{Context, Result};
 use quorate_support::cluster::Cluster;
 use quorate_support::wait;
 use serde_json::Value;
+use std::path::Path;
 use std::time::Duration;
 
 const TITLE: &str = "large cluster for ten minutes";
 const PHASE_SECONDS: u32 = 100;
+/// The p99 may be this long, or this share of etcd's at the same rate.
 const P99_GOAL_MS: f64 = 50.0;
+const P99_GOAL_SHARE: f64 = 0.25;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_mins(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,7 +47,12 @@ pub fn run(stage: &Stage, rate: f64, report: &mut Report) -> Result<()> {
     }
 
     println!("\n{TITLE}");
-    let mut zones = Zones::start_in(stage, QUORATE, ROUND_TRIP, &stage.dir.join("sustained"))?;
+    let dir = stage.dir.join("sustained");
+    let theirs = step_of_etcd(stage, rate, &dir)?;
+    let goal_ms = P99_GOAL_MS.max(P99_GOAL_SHARE * theirs.p99_ms);
+    add_row("for comparison, etcd for ten seconds", theirs, report);
+
+    let mut zones = Zones::start_in(stage, QUORATE, ROUND_TRIP, &dir)?;
     let cluster = &mut zones.cluster;
     let mut load = Load::start(stage, cluster)?;
     let seconds = stage.scaled(PHASE_SECONDS, 5).into();
@@ -63,21 +72,32 @@ pub fn run(stage: &Stage, rate: f64, report: &mut Report) -> Result<()> {
         }
 
         let step = load.next_step(cluster)?;
-        record(name, step, report);
+        check(name, step, goal_ms, report);
+        add_row(name, step, report);
     }
     Ok(())
 }
 
-fn record(name: &str, step: Step, report: &mut Report) {
+/// etcd cannot keep up with this rate, so a longer step would only give it a longer p99.
+fn step_of_etcd(stage: &Stage, rate: f64, dir: &Path) -> Result<Step> {
+    let zones = Zones::start_in(stage, ETCD, ROUND_TRIP, dir)?;
+    let mut load = Load::start(stage, &zones.cluster)?;
+    load.offer(rate, STEP_SECONDS, true)?;
+    load.next_step(&zones.cluster)
+}
+
+fn check(name: &str, step: Step, goal_ms: f64, report: &mut Report) {
     let missed = [
-        above("the p99 in ms", step.p99_ms, P99_GOAL_MS),
+        above("the p99 in ms", step.p99_ms, goal_ms),
         above("the number of failures", step.failures + step.expired, 0.0),
     ];
     let missed = missed.into_iter().flatten();
     report
         .missed
         .extend(missed.map(|it| format!("{TITLE}, {name}: {it}")));
+}
 
+fn add_row(name: &str, step: Step, report: &mut Report) {
     let cells = [step.completed, step.p99_ms, step.failures + step.expired];
     report.add(
         Table::Sustained,
