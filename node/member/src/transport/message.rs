@@ -9,6 +9,10 @@ use crate::peer::{
     ResourceReport, ServingReport,
 };
 use quorate_base::codec::{Codec, DecodeError, Reader, codec};
+use quorate_raft::{Entry, Message};
+
+/// About the size of the fields of an append, or of an entry, besides the payload.
+const FIELDS_BYTES: usize = 64;
 
 /// The first bytes of the frames that have no codec table. [`PeerMessage`] uses 3 to 9, 16 to 31
 /// and 33, and `SnapshotMessage` uses 11 to 15.
@@ -86,6 +90,14 @@ codec! {
 
 impl PeerMessage {
     pub fn put(&self, out: &mut Vec<u8>) {
+        // Growing in steps would copy the entries several times.
+        if let Self::Raft(envelope) = self
+            && let Message::Append { entries, .. } = &envelope.message
+        {
+            let payload_bytes: usize = entries.iter().map(Entry::payload_bytes).sum();
+            out.reserve(payload_bytes + (entries.len() + 1) * FIELDS_BYTES);
+        }
+
         put_frame(out, |to| self.write(to));
     }
 
