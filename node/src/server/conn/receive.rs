@@ -127,8 +127,14 @@ pub async fn receive_plain<E: From<Unreceived>>(
     };
 
     let received = receive(connection, headers, &mut body, limit).await;
-    if is_oversized.into_inner() {
-        tokio::spawn(discard(body));
+    if is_oversized.into_inner()
+        && let Some(open) = connection
+            .client
+            .shares
+            .requests
+            .hold(Limits::REQUEST_BYTES)
+    {
+        tokio::spawn(discard(body, open));
     }
     received
 }
@@ -188,8 +194,9 @@ async fn hold_back(connection: &Connection, body: &mut Pieces, whole: &mut Block
 }
 
 /// Reads the rest of a rejected body. Dropping it would reset the connection or the stream, and a
-/// client that first sends its whole request would never read the response.
-async fn discard(mut body: Pieces) {
+/// client that first sends its whole request would never read the response. Meanwhile, it counts
+/// as an open request.
+async fn discard(mut body: Pieces, _open: Held) {
     let began = Instant::now();
     let mut bytes = 0;
     while bytes < DISCARDED_BYTES_MAX

@@ -236,9 +236,9 @@ async fn gzip_requests_are_accepted_unless_oversized_or_corrupt() {
 async fn client_can_finish_an_oversized_http_2_body_before_it_reads_the_error() {
     let served = small();
     let mut client = connect(&served, 65_535).await;
-    for request in [
-        Request::put("http://localhost/key/k"),
-        Request::post("http://localhost/v3/kv/put"),
+    for (request, status) in [
+        (Request::put("http://localhost/key/k"), 413),
+        (Request::post("http://localhost/v3/kv/put"), 429),
     ] {
         let (response, mut body) = client
             .send_request(request.body(()).unwrap(), false)
@@ -253,7 +253,7 @@ async fn client_can_finish_an_oversized_http_2_body_before_it_reads_the_error() 
             }
             body.send_data(vec![b' '; 10_000].into(), false).unwrap();
         }
-        assert!(response.await.unwrap().status().is_client_error());
+        assert_eq!(response.await.unwrap().status(), status);
     }
 }
 
