@@ -9,6 +9,8 @@ use crate::config::{InitialMember, InitialState, NodeConfig, Start};
 use bytes::{Buf as _, Bytes};
 use prost::Message;
 use quorate_backup::restore::{Raise, handover};
+use quorate_base::env::real::RealDisk;
+use quorate_base::env::{self, Disk, OpenMode};
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::Path;
@@ -73,7 +75,7 @@ pub(crate) fn import(config: &NodeConfig, switches: bool) -> Result<(), Error> {
     if !restored.is_dir() && !committed.is_dir() {
         return Ok(());
     }
-    let lock = lock(dir)?;
+    let lock = lock(dir, ".")?;
     if !committed.is_dir() {
         let has_own_data = ["identity", "history", "wal"]
             .iter()
@@ -104,16 +106,19 @@ pub(crate) fn import(config: &NodeConfig, switches: bool) -> Result<(), Error> {
     Ok(lock.sync_all()?)
 }
 
-fn lock(path: &Path) -> io::Result<File> {
-    let file = File::open(path)?;
-    file.try_lock()
-        .map_err(|_| io::Error::other(format!("another process is using {path:?}. Stop it")))?;
+fn lock(dir: &Path, name: &str) -> io::Result<Box<dyn env::File>> {
+    let file = RealDisk::new(dir).open(name, OpenMode::ReadOnly)?;
+    if !file.try_lock()? {
+        let why = format!("another process is using {dir:?}. Stop it");
+        return Err(io::Error::other(why));
+    }
     Ok(file)
 }
 
 fn build(config: &NodeConfig, metadata: &Metadata, members: &[Member]) -> Result<(), Error> {
     let restored = config.data_dir.join(ETCD_DIR);
-    let database = lock(&restored.join("snap/db"))?;
+    let _lock = lock(&restored, "snap/db")?;
+    let database = File::open(restored.join("snap/db"))?;
     if Extras::had_keyspaces(database.try_clone()?)? {
         let why =
             "etcdutl does not restore keyspaces. Run `quorate snapshot restore` on the snapshot";

@@ -7,7 +7,7 @@ use super::{BUMP_MAX, Error, Summary};
 use crate::config::{InitialMember, InitialState, NodeConfig, Start};
 use quorate_backup::restore::Destination;
 use quorate_base::env::real::{RealDisk, SystemRng};
-use quorate_base::env::{Disk, Rng};
+use quorate_base::env::{self, Disk, OpenMode, Rng};
 use quorate_kv::Raise;
 use quorate_member::{
     HISTORY_DIR, Handover, LifecycleError, WAL_DIR, adopt_history, from_static_list,
@@ -73,7 +73,7 @@ struct Scratch {
     is_new: bool,
     /// The location of the restored data.
     data: Destination,
-    _lock: File,
+    _lock: Box<dyn env::File>,
 }
 
 impl Scratch {
@@ -98,13 +98,17 @@ impl Scratch {
             .mode(0o700)
             .create(&path);
         created.map_err(|error| io::Error::other(format!("cannot create {path:?}: {error}")))?;
-        let lock = File::open(&path)?;
-        lock.try_lock()
-            .map_err(|_| io::Error::other(format!("another restore is using {target:?}")))?;
+
+        let disk = Arc::new(RealDisk::new(&path));
+        let lock = disk.open(".", OpenMode::ReadOnly)?;
+        if !lock.try_lock()? {
+            return Err(io::Error::other(format!("another restore is using {target:?}")).into());
+        }
+
         Ok(Self {
             target,
             is_new,
-            data: Destination::new(Arc::new(RealDisk::new(&path)), HISTORY_DIR, 0),
+            data: Destination::new(disk, HISTORY_DIR, 0),
             _lock: lock,
         })
     }
