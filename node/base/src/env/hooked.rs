@@ -39,10 +39,12 @@ pub trait Hooks: Send + Sync + 'static {
     /// Wraps an operation on `path`. The operation happens only if this calls `run`.
     fn around<T>(
         &self,
-        operation: Operation<'_>,
-        path: &str,
+        _operation: Operation<'_>,
+        _path: &str,
         run: impl FnOnce() -> io::Result<T>,
-    ) -> io::Result<T>;
+    ) -> io::Result<T> {
+        run()
+    }
 
     /// Returns whether the page cache has the files.
     fn is_cached(&self) -> bool {

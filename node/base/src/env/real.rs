@@ -476,6 +476,24 @@ mod tests {
     }
 
     #[test]
+    fn cached_read_of_an_evicted_range_succeeds_without_a_blocking_read() {
+        let root = tempfile::tempdir().unwrap();
+        let disk = RealDisk::new(root.path());
+        let file = disk.open("file", OpenMode::CreateNew).unwrap();
+        file.write_all_at(&[7; 20_000], 0).unwrap();
+        file.sync().unwrap();
+        file.drop_cache(0, 20_000).unwrap();
+
+        // The attempt that fails announces the read, and nothing else fills the cache.
+        let mut buffer = [0; 10_000];
+        while !file.read_cached_at(&mut buffer, 5_000) {
+            std::thread::yield_now();
+        }
+        assert_eq!(buffer, [7; 10_000]);
+        assert!(!file.read_cached_at(&mut buffer, 15_000));
+    }
+
+    #[test]
     fn new_directories_are_accessible_only_to_their_owner() {
         let root = tempfile::tempdir().unwrap();
         let disk = RealDisk::new(root.path().join("deep/data"));

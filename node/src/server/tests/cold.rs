@@ -4,11 +4,10 @@ use super::service_with_clock;
 use crate::service::budget::tests::ManualTimers;
 use crate::service::{Terms, Watch, WatchPayload};
 use futures_util::FutureExt;
-use quorate_base::env::hooked::{Hooks, Operation};
+use quorate_base::env::hooked::Hooks;
 use quorate_kv::{Caller, Compact, Interval, Pruned, Put, RangeRequest};
 use quorate_member::testing::solo::Solo;
 use quorate_support::wait;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -20,15 +19,6 @@ struct Cold {
 }
 
 impl Hooks for Cold {
-    fn around<T>(
-        &self,
-        _: Operation<'_>,
-        _: &str,
-        run: impl FnOnce() -> io::Result<T>,
-    ) -> io::Result<T> {
-        run()
-    }
-
     fn is_cached(&self) -> bool {
         false
     }

@@ -2,10 +2,9 @@
 
 use super::harness::{DIR, Machine, small};
 use crate::revision_log::{Location, Options, RevisionLog, Scrubbed};
-use quorate_base::env::hooked::{HookedDisk, Hooks, Operation};
+use quorate_base::env::hooked::{HookedDisk, Hooks};
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::sim::SimDisk;
-use std::io;
 use std::sync::Arc;
 
 const MIB: usize = 1 << 20;
@@ -32,15 +31,6 @@ fn written(disk: &SimDisk, segment_bytes: usize, sizes: &[usize]) -> (Machine, V
 struct Cold(Mutex<Vec<&'static str>>);
 
 impl Hooks for Cold {
-    fn around<T>(
-        &self,
-        _: Operation<'_>,
-        _: &str,
-        run: impl FnOnce() -> io::Result<T>,
-    ) -> io::Result<T> {
-        run()
-    }
-
     fn is_cached(&self) -> bool {
         self.0.lock().push("announce");
         false
@@ -72,15 +62,22 @@ fn scattered_reads_are_all_announced_before_the_first_is_awaited() {
 #[test]
 fn warming_reads_the_sealed_segments_up_to_the_memory_limit() {
     let disk = SimDisk::new(0);
-    let (machine, _) = written(&disk, 3000, &[2000; 9]);
+    written(&disk, 3000, &[2000; 9]);
     let mut sealed = disk.files();
     sealed.retain(|path| path.ends_with(".rev"));
     sealed.pop();
     let sealed_bytes: usize = sealed.iter().map(|path| disk.bytes(path).len()).sum();
 
+    let cold = Arc::new(Cold::default());
+    let hooked = HookedDisk::wrap(disk.door(), Arc::clone(&cold));
+    let (log, _) = RevisionLog::open(hooked, DIR, small(), &mut |_| {}).unwrap();
+
     let warmed = |bytes_max| {
-        let mut warmer = machine.log.reader().warmer(bytes_max);
-        std::iter::from_fn(|| warmer.step(1000)).sum::<u64>()
+        let mut warmer = log.reader().warmer(bytes_max);
+        cold.0.lock().clear();
+        let steps = Vec::from_iter(std::iter::from_fn(|| warmer.step(1000)));
+        assert_eq!(*cold.0.lock(), vec!["wait"; steps.len()]);
+        steps.iter().sum::<u64>()
     };
     assert_eq!([u64::MAX, 6000].map(warmed), [sealed_bytes as u64, 6000]);
 }
