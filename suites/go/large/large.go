@@ -41,6 +41,7 @@ import (
 
 const (
 	// inFlightMax stands for the concurrency limits of the API servers. A write beyond it is not sent.
+	// With --rate, it waits instead, because it would count as a failure of the server.
 	inFlightMax = 2000
 	// writeTimeout also is the latency that a failed write counts as.
 	writeTimeout       = 5 * time.Second
@@ -369,19 +370,20 @@ func step(rate, seconds float64, compacts bool) outcome {
 	for n := range latencies {
 		due := start.Add(time.Duration(float64(n) / rate * float64(time.Second)))
 		time.Sleep(time.Until(due))
-		select {
-		case inFlight <- struct{}{}:
-			number := written
-			written++
-			all.Go(func() {
-				if write(number) {
-					latencies[n] = time.Since(due)
-					completed.Add(1)
-				}
-				<-inFlight
-			})
-		default:
+		if len(inFlight) == inFlightMax && *fixedRate == 0 {
+			continue
 		}
+
+		inFlight <- struct{}{}
+		number := written
+		written++
+		all.Go(func() {
+			if write(number) {
+				latencies[n] = time.Since(due)
+				completed.Add(1)
+			}
+			<-inFlight
+		})
 	}
 	all.Wait()
 	for limit := time.Now().Add(time.Minute); !leases.isWatched() || !pods.isWatched(); {

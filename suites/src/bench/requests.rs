@@ -177,7 +177,8 @@ fn round(row: &Row, scale: f64, tools: &etcd::Tools, cluster: &Cluster) -> Resul
         bail!("the load tool failed on \"{}\":\n{text}", row.title());
     };
     if rejected > 0 {
-        println!("  an overloaded server rejected {rejected} of {total} requests in one round");
+        let server = cluster.server_name();
+        println!("  {server} was overloaded, and rejected {rejected} of {total} requests");
     }
     // The watch load prints a summary for creating watchers first, so use the last summary.
     let text = &text[text.rfind("Summary:").unwrap_or(0)..];

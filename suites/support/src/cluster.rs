@@ -200,6 +200,11 @@ impl Cluster {
         &self.dir
     }
 
+    /// Returns the name of the server that the members run.
+    pub const fn server_name(&self) -> &'static str {
+        self.server.name
+    }
+
     /// Returns the number of initial members.
     pub fn size(&self) -> usize {
         self.layout.members
