@@ -5,7 +5,7 @@ use crate::service::budget::tests::ManualTimers;
 use crate::service::{Terms, Watch, WatchPayload};
 use futures_util::FutureExt;
 use quorate_base::env::hooked::Hooks;
-use quorate_kv::{Caller, Compact, Interval, Pruned, Put, RangeRequest};
+use quorate_kv::{Caller, Compact, Interval, Pruned, Put, RangeRequest, Revision};
 use quorate_member::testing::solo::Solo;
 use quorate_support::wait;
 use std::sync::Arc;
@@ -67,12 +67,25 @@ async fn cold_previous_value_delays_only_its_watchers_and_ends_none() {
         let pods = watch("pod").await;
         let leases = watch("lease").await;
 
+        // This stream is behind and is not read, so its progress request stays open.
+        let past = Watch {
+            start: Revision(1),
+            ..Watch::new(Interval::Key("pod".into()))
+        };
+        let stalled = call.watch_one(past).await.unwrap();
+        stalled.request_progress();
+        leases.request_progress();
+        leases.next().await.unwrap();
+
         // The second update has its previous value in memory, but must not overtake the first.
         for value in ["second", "third"] {
             call.put(Put::new("pod", value)).await.unwrap();
         }
-        let (revision, _) = call.put(Put::new("lease", "new")).await.unwrap();
-        assert_eq!(leases.next().await.unwrap()[0].events().len(), 1);
+        let mut revision = Revision(0);
+        for _ in 0..2 {
+            (revision, _) = call.put(Put::new("lease", "new")).await.unwrap();
+            assert_eq!(leases.next().await.unwrap()[0].events().len(), 1);
+        }
         assert!(pods.next().now_or_never().is_none());
 
         let physical = false;
@@ -96,7 +109,7 @@ async fn cold_previous_value_delays_only_its_watchers_and_ends_none() {
         assert_eq!(previous, [2000, "second".len()]);
 
         // The dispatcher's thread ends at its next tick.
-        drop((pods, leases));
+        drop((pods, leases, stalled));
         seconds.send_replace(2);
     }
 }

@@ -19,7 +19,7 @@ const RESPONSE_US: u64 = 30;
 const PAUSE_US_MAX: u64 = 10_000;
 /// How often the page cache is checked for a previous value.
 const POLL_US: u64 = 250;
-/// If values have been missing for this long, the dispatcher waits for the disk.
+/// If some value has been missing throughout this time, the dispatcher waits for the disk.
 const COLD_US_MAX: u64 = 50_000;
 
 #[derive(Default)]

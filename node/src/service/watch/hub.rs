@@ -66,6 +66,13 @@ pub enum Next {
     Replay(Replay, Watch, Revision),
 }
 
+struct ProgressRequest {
+    /// The store revision at the time of the request.
+    revision: Revision,
+    /// Whether a watcher of the stream is behind. It catches up only as fast as the client reads.
+    awaits_client: bool,
+}
+
 #[derive(Default)]
 pub struct Hub {
     /// The last revision that was matched against the watchers, or `None` while no dispatcher runs.
@@ -75,8 +82,8 @@ pub struct Hub {
     streams: BTreeMap<u64, Stream>,
     watchers: BTreeMap<u64, Box<Watcher>>,
     groups: Groups,
-    /// The streams that have requested progress, each with the store revision at that time.
-    asking: BTreeMap<u64, Revision>,
+    /// The progress request of each stream that has one.
+    asking: BTreeMap<u64, ProgressRequest>,
     /// The streams that have new work since the last [`Hub::take_wakers`].
     touched: BTreeSet<u64>,
     /// Whether any stream has a keyspace that [`Hub::check_keyspaces`] has yet to check.
@@ -410,18 +417,22 @@ impl Hub {
     }
 
     pub fn ask_for_progress(&mut self, stream: u64, current: Revision) {
-        self.asking.entry(stream).or_insert(current);
+        self.asking.entry(stream).or_insert(ProgressRequest {
+            revision: current,
+            awaits_client: false,
+        });
     }
 
+    /// Returns whether a progress request may be waiting only for the dispatcher.
     pub fn is_asked_for_progress(&self) -> bool {
-        !self.asking.is_empty()
+        self.asking.values().any(|asked| !asked.awaits_client)
     }
 
     /// Responds to the progress requests of streams whose watchers have all received everything up
     /// to `delivered`. As in etcd, a stream gets no response if it has no watchers, or one that
     /// starts at a future revision.
     pub fn answer_progress(&mut self, delivered: Revision, is_tick: bool) {
-        for (stream, asked) in std::mem::take(&mut self.asking) {
+        for (stream, mut asked) in std::mem::take(&mut self.asking) {
             if !is_tick && self.streams[&stream].ids.len() > PROMPT_PROGRESS_WATCHERS_MAX {
                 self.asking.insert(stream, asked);
                 continue;
@@ -430,12 +441,15 @@ impl Hub {
                 .watchers_of(stream)
                 .map(|watcher| watcher.watch.start)
                 .max();
-            if start.is_none_or(|start| start > asked.max(delivered)) {
+            if start.is_none_or(|start| start > asked.revision.max(delivered)) {
                 continue;
             }
-            if asked <= delivered && self.watchers_of(stream).all(|it| it.is_at(delivered)) {
+
+            let is_due = asked.revision <= delivered;
+            if is_due && self.watchers_of(stream).all(|it| it.is_at(delivered)) {
                 self.say(stream, NO_WATCHER, delivered, WatchPayload::Progress);
             } else {
+                asked.awaits_client = is_due;
                 self.asking.insert(stream, asked);
             }
         }
