@@ -88,7 +88,7 @@ impl Client {
     }
 
     /// Returns the credentials of a valid token. A simple token consists of a secret, a dot, and
-    /// the log index of its login.
+    /// the log index of its login, with or without a sign.
     async fn resolve(&self, token: &[u8]) -> Option<Credentials> {
         let service = &self.service;
         let token = std::str::from_utf8(token).ok()?;
@@ -208,7 +208,9 @@ impl Call<'_> {
             ttl_ms: service.config.token_ttl_ms,
         };
         match propose(self.client, Op::Login(login)).await? {
-            (_, Response::LoggedIn(index)) => Ok(format!("{}.{index}", secret.escape_ascii())),
+            // The sign makes etcd reject the token immediately. Otherwise, an etcd that replaces
+            // this cluster would first wait for that index. Earlier versions accept the sign.
+            (_, Response::LoggedIn(index)) => Ok(format!("{}.+{index}", secret.escape_ascii())),
             (_, other) => Err(mismatch(&other)),
         }
     }

@@ -243,17 +243,15 @@ async fn borrowing_connections_are_closed_before_memory_is_critical() {
     assert_eq!(kept(819, 245), Some(204));
 }
 
-#[tokio::test]
-async fn remembered_password_is_void_after_a_change() {
-    let solo = Solo::joined();
-    let client = small(&solo).client(Caller::NODE);
+/// Enables auth with a user `root` that has this password.
+async fn enable_auth(client: &Client, password: &str) {
     let call = client.call(Terms::default());
-    let hash = async |text: &str| call.hash_password(Password::Plain(text.into())).await.ok();
+    let hash = call.hash_password(Password::Plain(password.into())).await;
     let root = || "root".to_owned();
     let changes = [
         AuthOp::AddUser {
             user: root(),
-            hash: hash("old").await,
+            hash: hash.ok(),
         },
         AuthOp::GrantRole {
             user: root(),
@@ -264,13 +262,41 @@ async fn remembered_password_is_void_after_a_change() {
     for change in changes {
         call.change_auth(change).await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn token_has_a_sign_that_etcd_rejects_and_works_without_it() {
+    let solo = Solo::joined();
+    let client = small(&solo).client(Caller::NODE);
+    enable_auth(&client, "secret").await;
+
+    let login = client.call(Terms::default());
+    let (_, token) = login.authenticate("root", "secret".into()).await.unwrap();
+    let (secret, index) = token.split_once(".+").unwrap();
+
+    for token in [token.clone(), format!("{secret}.{index}")] {
+        let user = client.with_token(token.as_bytes()).await;
+        user.call(Terms::default()).users().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn remembered_password_is_void_after_a_change() {
+    let solo = Solo::joined();
+    let client = small(&solo).client(Caller::NODE);
+    let call = client.call(Terms::default());
+    enable_auth(&client, "old").await;
+
     let accepts = async |text: &str| call.authenticate("root", text.into()).await.is_ok();
     for _ in 0..2 {
         assert!(accepts("old").await && !accepts("new").await);
     }
     let change = AuthOp::SetPassword {
-        user: root(),
-        hash: hash("new").await.unwrap(),
+        user: "root".into(),
+        hash: call
+            .hash_password(Password::Plain("new".into()))
+            .await
+            .unwrap(),
     };
     call.change_auth(change).await.unwrap();
     assert!(!accepts("old").await && accepts("new").await);
