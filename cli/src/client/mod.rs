@@ -3,6 +3,7 @@
 //! Connections, retries and routing are in `quorate_api::client`.
 
 pub mod contexts;
+pub mod current;
 pub mod endpoints;
 pub mod http;
 pub mod login;

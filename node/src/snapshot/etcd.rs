@@ -7,6 +7,7 @@ use super::bolt::{Database, Rows};
 use super::error::Error;
 use bytes::Bytes;
 use quorate_api::authpb::permission::Type;
+use quorate_api::etcdserverpb::{AlarmMember, AlarmType};
 use quorate_api::{authpb, mvccpb};
 use quorate_kv::auth::{AuthStatus, Permission, ROOT, User, merged};
 use quorate_kv::{Export, Imported, Interval, KeyValue, LeaseId, Revision};
@@ -171,6 +172,15 @@ pub(super) fn read(file: File, take: Take<'_>) -> Result<(), Error> {
         })
     })?;
     read_auth(&database, take)
+}
+
+pub(super) fn has_corrupt_alarm(database: &Database) -> Result<bool, Error> {
+    let mut is_found = false;
+    database.each("alarm", &mut |name, _| {
+        is_found |= decode::<AlarmMember>(name)?.alarm() == AlarmType::Corrupt;
+        Ok(())
+    })?;
+    Ok(is_found)
 }
 
 /// Decodes a row of the `key` bucket. Its name consists of the main revision, `_`, the

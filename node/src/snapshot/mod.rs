@@ -189,6 +189,19 @@ impl Snapshot {
         Ok(import.flush()?)
     }
 
+    /// Returns whether the file is from an etcd with a `CORRUPT` alarm, for the `quorate` binary.
+    #[doc(hidden)]
+    pub fn is_fenced(&self) -> bool {
+        let database = self
+            .file
+            .try_clone()
+            .map_err(Error::from)
+            .and_then(bolt::Database::open);
+        database
+            .and_then(|it| etcd::has_corrupt_alarm(&it))
+            .unwrap_or(false)
+    }
+
     /// Like [`Snapshot::unpack`], but rejects a file that Quorate has written, in either format.
     pub(crate) fn unpack_etcd_only(self, to: &Destination) -> Result<(), Error> {
         let mut start = [0; ARCHIVE_MAGIC.len()];

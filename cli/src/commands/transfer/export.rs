@@ -46,7 +46,14 @@ pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
     let range = KeyRange::prefix(args.prefix.as_bytes());
     let mut scan = match args.archive.scan(&range, args.at.at).await? {
         Some(scan) => scan,
-        None => Scan::new(&Client::new(common)?, &range, args.at.when()).await?,
+        None => {
+            let client = Client::new(common)?;
+            let scan = Scan::new(&client, &range, args.at.when()).await?;
+            if args.at.at.is_none() {
+                client.require_current("not exported").await?;
+            }
+            scan
+        }
     };
     let revision = scan.revision;
     let count = scan.count;

@@ -83,6 +83,9 @@ impl Place {
         match self {
             Self::Keys(client, prefix) => {
                 let scan = Scan::new(client, &KeyRange::prefix(prefix), When::NOW).await?;
+                if !is_destination {
+                    client.require_current("not synced").await?;
+                }
                 Ok(Entries::Keys(Box::new(scan), prefix.len()))
             }
             Self::Directory(path) if is_destination && !path.exists() => {

@@ -14,6 +14,7 @@ use tonic::metadata::MetadataValue;
 
 use super::part::Part;
 use super::source::failed;
+use crate::client::current::{FENCED, USE_SUCCESSOR};
 use crate::client::{Client, needing_root, rpc};
 use crate::failure::Failure;
 use crate::options::Common;
@@ -25,18 +26,18 @@ const EXPORT_OFFLINE: &str = "A login with a password also needs a leader. To sa
 
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Stale {
-    /// Without a quorum, save the member with the highest revision, even over an existing file. It
-    /// may lack acknowledged writes.
+    /// Save a store that has no quorum or a CORRUPT alarm, even over an existing file. It may lack
+    /// acknowledged writes.
     #[arg(long)]
     pub allow_stale: bool,
 }
 
-/// The member that a snapshot is taken from.
+/// The member that a snapshot is taken from. Without a quorum, it has the highest revision.
 struct Origin {
     connection: Connection,
     /// Has the member's ID, and a revision that the snapshot includes.
     header: ResponseHeader,
-    is_current: bool,
+    has_quorum: bool,
 }
 
 /// Returns the verified download, and the header that names its member and revision.
@@ -58,10 +59,14 @@ async fn choose(client: &Client, file: &Path, stale: Stale) -> Result<Origin, Fa
     };
     let failure = match client.api.open(rpc!(kv.range(read.clone()))).await {
         Ok((read, connection)) => {
+            if client.is_fenced(NOT_SAVED).await? {
+                let doubt = format!("{} {FENCED}", client.endpoints());
+                accept(&doubt, USE_SUCCESSOR, stale.allow_stale || !file.exists())?;
+            }
             return Ok(Origin {
                 connection,
                 header: read.header.unwrap_or_default(),
-                is_current: true,
+                has_quorum: true,
             });
         }
         Err(error) if is_denial(&error) => return Err(client.explain(NOT_SAVED)(error)),
@@ -80,13 +85,19 @@ async fn choose(client: &Client, file: &Path, stale: Stale) -> Result<Origin, Fa
         "member {member} cannot confirm with a quorum that it has every write. Its revision is {}",
         origin.header.revision
     );
-    if stale.allow_stale || is_alone && !file.exists() {
+    let is_allowed = stale.allow_stale || is_alone && !file.exists();
+    accept(&doubt, "Add the other members to --endpoints", is_allowed)?;
+    Ok(origin)
+}
+
+/// Warns about data that may lack acknowledged writes, or rejects it.
+fn accept(doubt: &str, remedy: &str, is_allowed: bool) -> Result<(), Failure> {
+    if is_allowed {
         eprintln!("Warning: {doubt}.");
-        return Ok(origin);
+        return Ok(());
     }
     Err(Failure::refused(format!(
-        "{NOT_SAVED}: {doubt}.\nAdd the other members to --endpoints. To save this member's data \
-         anyway, add --allow-stale."
+        "{NOT_SAVED}: {doubt}.\n{remedy}. To save this member's data anyway, add --allow-stale."
     )))
 }
 
@@ -114,7 +125,7 @@ async fn responding(client: &Client) -> Vec<Origin> {
             origins.push(Origin {
                 connection,
                 header: status.header.unwrap_or_default(),
-                is_current: false,
+                has_quorum: false,
             });
         }
     }
@@ -152,7 +163,7 @@ async fn copy(
     let mut request = tonic::Request::new(SnapshotRequest {});
     let metadata = request.metadata_mut();
     metadata.insert(FORMAT_METADATA, MetadataValue::from_static(format.name()));
-    if origin.is_current {
+    if origin.has_quorum {
         // A load balancer may connect this call to another member.
         metadata.insert("hasleader", MetadataValue::from_static("true"));
     }

@@ -15,6 +15,12 @@ const DOUBTFUL_LEVELS: [u32; 2] = [3, 4];
 pub fn print(data: Contents, raise: Raise, has_minimum: bool) {
     let state = if data.has_auth { "enabled" } else { "disabled" };
     eprintln!("Authentication is {state} in the restored data.");
+    if matches!(raise, Raise::Above(_)) && i32::try_from(data.revision).is_ok() {
+        eprintln!(
+            "The new revision needs more than 32 bits, and can never fall. If a client keeps \
+             revisions in 32 bits, restore again with a small --bump-revision."
+        );
+    }
     if let Some(warning) = warning(data, raise, has_minimum, now_ms()) {
         eprintln!("Warning: {warning}.");
     }

@@ -10,6 +10,7 @@ use std::error::Error;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::client::current::FENCED;
 use crate::commands::backup::archive::{self, AccessArgs};
 use crate::failure::Failure;
 use crate::input::past::When;
@@ -148,9 +149,14 @@ impl Source {
                  cleanly, its latest writes are missing."
             );
         }
-        let _spinner = progress::spinner(&format!("{action} the snapshot"));
+
+        let spinner = progress::spinner(&format!("{action} the snapshot"));
         let snapshot = Snapshot::open(file, !self.skip_hash_check);
-        work(snapshot.map_err(|error| failed(&self.file, &error))?)
+        let snapshot = snapshot.map_err(|error| failed(&self.file, &error))?;
+        if snapshot.is_fenced() {
+            spinner.suspend(|| eprintln!("Warning: the file is from an etcd that {FENCED}."));
+        }
+        work(snapshot)
     }
 
     /// Copies the state of a stopped member, and prints its last revision and any possible data

@@ -99,6 +99,7 @@ pub async fn run(args: MigrateArgs, common: &Common) -> Result<(), Failure> {
         let source = Store::connect("the source", Client::new(&from)?)
             .await
             .map_err(about_source)?;
+        source.client.require_current("the source").await?;
         let target = Store::connect("the target", Client::new(common)?).await?;
         let mut copy = Replica::claim(target, &source, args.long).await?;
         let revision = copy.source_revision;
@@ -279,6 +280,9 @@ async fn finish(
         let ttl = source.call(call).await?.granted_ttl;
         copy.attach(id, ttl, puts).await?;
     }
+
+    // A switch can have fenced the source during the copy.
+    source.client.require_current("the source").await?;
     let revision = copy.source_revision;
     match source.revision().await? {
         now if now == revision => {
