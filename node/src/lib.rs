@@ -99,7 +99,9 @@ pub mod sim {
     pub use crate::settings::Settings;
     /// The live switch, without its connection to a real etcd.
     pub mod switch {
-        pub use crate::switch::{Changes, Etcd, Fault, Gauges, Head, Route, Setup, Switcher};
+        pub use crate::switch::{
+            Changes, Etcd, Fault, Gauges, Head, Route, Rules, Setup, Switcher,
+        };
     }
 }
 

@@ -107,6 +107,7 @@ fn cluster_exports_every_metric_that_dashboards_and_alerts_use() {
             "quorate_raft_peer_matched_index",
             "quorate_cluster_failures_tolerated",
             "quorate_cluster_member_fault",
+            "quorate_switch_stage",
             "etcd_debugging_server_alarms",
             "quorate_tls_handshake_failures_total",
         ]

@@ -3,6 +3,21 @@
 rule_files: [../members.yaml]
 evaluation_interval: 1m
 tests:
+  - name: the old etcd accepts a write after a live switch
+    interval: 1m
+    input_series:
+      - series: 'quorate_switch_stage{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", stage="Active", diverged="false"}'
+        values: '1x4 stale'
+      - series: 'quorate_switch_stage{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", stage="Active", diverged="true"}'
+        values: '_x5 1x5'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="QuorateSwitchDiverged", cluster="orders"}', value: 1}
   - name: a healthy cluster is quiet for ten hours
     interval: 1m
     input_series:

@@ -125,6 +125,8 @@ families! {
             "How many more voters can fail. Absent unless the cluster is known to serve.";
         pub member_fault: gauge_vec "quorate_cluster_member_fault" ["member", "reason"]
             "1 for each member that the verdict names, by its name and the reason.";
+        pub switch_stage: gauge_vec "quorate_switch_stage" ["stage", "diverged"]
+            "1 for the stage of a live switch from etcd, with whether etcd has diverged.";
         pub has_leader: gauge "etcd_server_has_leader"
             "1 while a leader is known.";
         pub is_leader: gauge "etcd_server_is_leader"

@@ -65,6 +65,7 @@ impl Service {
                 .set(is_on.into());
         }
         self.update_shortage();
+        self.update_switch_metric();
         verdict(of, &standing);
         of.alarms.reset();
         for alarm in self.alarms() {

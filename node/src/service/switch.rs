@@ -2,7 +2,8 @@
 
 use super::call::Service;
 use super::errors;
-use crate::switch::{Room, Switcher};
+use crate::switch::{Room, Switcher, stage_name};
+use quorate_kv::switch::Switch;
 use std::sync::Arc;
 
 impl Service {
@@ -15,6 +16,31 @@ impl Service {
     pub(crate) fn lacks_switcher(&self) -> bool {
         let reader = self.handle.reader_for_status();
         self.switcher().is_none() && reader.is_some_and(|reader| !reader.is_open())
+    }
+
+    fn switch_record(&self) -> Option<Arc<Switch>> {
+        self.handle.reader_for_status()?.switch()
+    }
+
+    /// Returns whether the stores differ, until `switch done` has shown that to the administrator.
+    pub(super) fn has_diverged_source(&self) -> bool {
+        let record = self.switch_record();
+        record.is_some_and(|switch| switch.divergence.is_some() && !switch.is_done)
+    }
+
+    pub(super) fn update_switch_metric(&self) {
+        let is_seeding = self.switcher().is_some_and(|it| it.is_seeding());
+        let stage = match is_seeding {
+            true => Some("Seeding".to_owned()),
+            false => self.switch_record().as_deref().map(stage_name),
+        };
+
+        let gauge = &self.metrics.server.switch_stage;
+        gauge.reset();
+        if let Some(stage) = stage {
+            let is_diverged = self.has_diverged_source().to_string();
+            gauge.with_label_values(&[stage, is_diverged]).set(1);
+        }
     }
 
     /// Does this node's work for its switch, until the future is dropped.

@@ -1,6 +1,9 @@
-//! The preconditions of a takeover. The status shows the same ones that an attempt enforces.
+//! The checks before a takeover. The status shows the same ones that an attempt enforces.
+//!
+//! Besides the `preconditions` of both directions, they cover what the fence and the mirror need.
 
 use super::mirror::HISTORY_PERCENT_MAX;
+use super::preconditions::{Member, alarm_blocker, quota_blocker, require_none, unmet};
 use super::{Fault, Gauges, Head, INTERVAL, Switcher};
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -15,7 +18,6 @@ const DEADLINE_MS: u64 = 2000;
 const LAG_MAX: Duration = Duration::from_millis(100);
 /// The lag is acceptable if one of this many measurements is.
 const LAG_SAMPLES: usize = 20;
-const USED_PERCENT_MAX: u64 = 80;
 /// The number of TTLs that are requested at a time.
 const CONCURRENT_LEASES: usize = 50;
 const IGNORE: &str = "or use --ignore-direct-clients if no client can reach etcd directly";
@@ -44,14 +46,7 @@ struct Facts {
 }
 
 fn blockers(facts: &Facts, plan: &Plan) -> Vec<String> {
-    let mut found = Vec::new();
-    for Alarm { kind, member } in &facts.alarms {
-        found.push(format!(
-            "etcd has the alarm {} for the ID {member:x}. Fix its cause and disarm it, unless \
-             another switch has raised it",
-            kind.name()
-        ));
-    }
+    let mut found = Vec::from_iter(facts.alarms.iter().map(|it| alarm_blocker("etcd", *it)));
     if !facts.keeps_up {
         found.push(format!(
             "the copy is more than {LAG_MAX:?} behind etcd. Wait, or look for a warning in the \
@@ -63,13 +58,8 @@ fn blockers(facts: &Facts, plan: &Plan) -> Vec<String> {
         match member {
             Ok((head, gauges)) => {
                 unchecked.remove(&head.member);
-                found.extend((gauges.used_percent > USED_PERCENT_MAX).then(|| {
-                    format!(
-                        "etcd's member {:x} uses over {USED_PERCENT_MAX}% of its quota. Compact \
-                         and defragment it, or raise its quota",
-                        head.member
-                    )
-                }));
+                let name = format!("etcd's member {:x}", head.member);
+                found.extend(quota_blocker(&name, gauges.used_percent));
             }
             Err(fault @ Fault::OtherCluster(_)) => found.push(fault.to_string()),
             Err(_) if plan.ignores_direct_clients => {}
@@ -146,10 +136,7 @@ impl Switcher {
     }
 
     pub(super) async fn require_preconditions(&self, switch: &Switch) -> Result<(), Fault> {
-        match self.shared_blockers(switch, &switch.plan).await.as_slice() {
-            [] => Ok(()),
-            blockers => Err(Fault::Other(blockers.join(". Also, "))),
-        }
+        require_none(&self.shared_blockers(switch, &switch.plan).await)
     }
 
     /// Checks what is the same for all members.
@@ -161,12 +148,6 @@ impl Switcher {
             )];
         }
         let mut found = self.absent_members();
-        for Alarm { kind, member } in self.reader().map(|ours| ours.alarms()).unwrap_or_default() {
-            found.push(format!(
-                "member {member:x} has the alarm {}. Replace that member",
-                kind.name()
-            ));
-        }
         match self.facts(switch, plan).await {
             Ok(facts) => found.extend(blockers(&facts, plan)),
             Err(fault) => found.push(fault.to_string()),
@@ -190,24 +171,31 @@ impl Switcher {
             .collect()
     }
 
-    /// Checks what only this member knows.
+    /// Checks whether this member can serve etcd's clients.
     pub(super) async fn own_blockers(&self, switch: &Switch) -> Vec<String> {
-        let room = self.local.lock().room.clone();
-        let fullness = (room.used_percent > USED_PERCENT_MAX).then(|| {
-            format!(
-                "this store is over {USED_PERCENT_MAX}% full. Raise --quota-backend-bytes or the \
-                 memory limit, or compact etcd"
-            )
-        });
-        let names = &self.advertised_names() | &self.port.names();
-        let tls = async {
-            self.etcd()
-                .check_our_tls(&self.source(switch).await?.0, &names)
-                .await
+        if let Err(shortage) = self.check_room() {
+            return vec![shortage.to_string()];
+        }
+
+        let rules = async { self.etcd().rules(&self.source(switch).await?.0).await };
+        let mut found = match rules.await {
+            Ok(rules) => unmet(rules, &self.own_member()),
+            Err(fault) => vec![fault.to_string()],
         };
-        let tls = tls.await.err().map(|fault| fault.to_string());
-        let shortage = self.check_room().err().map(|fault| fault.to_string());
-        shortage.or(fullness).into_iter().chain(tls).collect()
+
+        let names = &self.advertised_names() | &self.port.names();
+        let tls = self.etcd().check_our_tls(&names).await;
+        found.extend(tls.err().map(|fault| fault.to_string()));
+        found
+    }
+
+    fn own_member(&self) -> Member {
+        Member {
+            name: "Quorate".to_owned(),
+            alarms: self.reader().map(|it| it.alarms()).unwrap_or_default(),
+            used_percent: self.local.lock().room.used_percent,
+            rules: self.setup.rules,
+        }
     }
 
     fn advertised_names(&self) -> BTreeSet<String> {

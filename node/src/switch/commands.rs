@@ -1,12 +1,12 @@
-//! The administrator's commands. Any member accepts them.
+//! The administrator's commands. Any member accepts them. `back` has those of the way back.
 
 use super::checks::Findings;
 use super::fence::{fence_base, is_from_earlier_epoch};
 use super::seed::SEEDING;
 use super::{Fault, INTERVAL, Switcher};
+use quorate_kv::Revision;
 use quorate_kv::switch::{Plan, Stage, Step, Switch};
-use quorate_kv::{Export, Revision};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -29,7 +29,15 @@ pub struct Report {
     pub passing: BTreeMap<String, u32>,
 }
 
-fn require(switch: &Switch, stage: Stage) -> Result<(), Fault> {
+/// Returns the stage as the status and the metrics name it.
+pub(crate) fn stage_name(switch: &Switch) -> String {
+    match switch.stage {
+        Stage::Active if switch.is_done => "Done".to_owned(),
+        stage => format!("{stage:?}"),
+    }
+}
+
+pub(super) fn require(switch: &Switch, stage: Stage) -> Result<(), Fault> {
     match switch.stage == stage {
         true => Ok(()),
         false => Err(Fault::Other(format!(
@@ -56,10 +64,7 @@ impl Switcher {
         let current = self.within(INTERVAL, self.current()).await;
         match current.unwrap_or(Err(quorate_member::RequestError::Timeout.into())) {
             Ok(switch) => {
-                report.stage = match switch.stage {
-                    Stage::Active if switch.is_done => "Done".to_owned(),
-                    stage => format!("{stage:?}"),
-                };
+                report.stage = stage_name(&switch);
                 report.findings = self.findings_in(&switch, is_cached).await;
                 let failed = problems
                     .iter()
@@ -185,96 +190,7 @@ impl Switcher {
         Ok(switch.attempt)
     }
 
-    /// Starts the way back, unless it has begun. Returns the number of that attempt.
-    pub async fn leave(&self) -> Result<u64, Fault> {
-        let switch = self.current_after_seed().await?;
-        if matches!(switch.stage, Stage::Draining | Stage::Leaving) {
-            return Ok(switch.attempt);
-        }
-        require(&switch, Stage::Active)?;
-        if let Some(absent) = self.absent_members().pop() {
-            return Err(Fault::Other(absent));
-        }
-        self.step(&switch, Step::Drain(self.setup.handle.status().epoch))
-            .await?;
-        Ok(switch.attempt + 1)
-    }
-
-    /// Returns the final data of a cluster that is leaving.
-    pub async fn export(&self) -> Result<Export, Fault> {
-        require(&*self.current_after_seed().await?, Stage::Leaving)?;
-        Ok(self.reader()?.export())
-    }
-
-    /// Sends the clients to a new etcd, if each of its members has this cluster's final data.
-    pub async fn return_to(&self, urls: Vec<String>) -> Result<u64, Fault> {
-        let switch = self.current_after_seed().await?;
-        if switch.stage == Stage::Returned && switch.targets == urls {
-            return Ok(switch.attempt);
-        }
-        require(&switch, Stage::Leaving)?;
-        let first = urls
-            .first()
-            .ok_or_else(|| Fault::other("specify the URLs of the new etcd"))?;
-        let members = self.setup.handle.status().members.clone();
-        let mut own = members.iter().flat_map(|member| &member.client_urls);
-        if let Some(url) = own.find(|url| urls.contains(url)) {
-            return Err(Fault::Other(format!(
-                "{url} is this cluster's own URL. Specify etcd's"
-            )));
-        }
-        let cluster = self.etcd().head(first).await?.cluster;
-        let mut voters = self.etcd().voters(first).await?;
-        for url in &urls {
-            let remedy = "Restore the exported file on every member, with the same --initial-cluster \
-                          and without --bump-revision";
-            self.check_target(url, cluster, &mut voters)
-                .await
-                .map_err(|fault| match fault {
-                    Fault::Compacted => Fault::Other(format!(
-                        "{url} has compacted the exported revision. {remedy}"
-                    )),
-                    Fault::Diverged(how) => Fault::Other(format!("{how}. {remedy}")),
-                    other => other,
-                })?;
-        }
-        self.etcd().check_its_tls(first, &self.port.names()).await?;
-        self.step(&switch, Step::Return(cluster, urls)).await?;
-        Ok(switch.attempt)
-    }
-
-    /// Takes the member out of `voters`, because separate restores can have the same IDs.
-    async fn check_target(
-        &self,
-        url: &str,
-        cluster: u64,
-        voters: &mut BTreeSet<u64>,
-    ) -> Result<(), Fault> {
-        let differs = |how: &str| Err(Fault::Diverged(format!("{url} {how}")));
-        let ours = self.reader()?;
-        let auth = ours.auth().status;
-        let head = self.etcd().head(url).await?;
-        if head.cluster != cluster || !voters.remove(&head.member) {
-            return differs("is not another voter of the first URL's cluster");
-        }
-        if !self.etcd().alarms(url).await?.is_empty() {
-            return differs("has an alarm, and may be the old etcd");
-        }
-        // The new etcd can be ahead, because its leases have started to expire.
-        if head.revision < ours.revision() {
-            return differs(&format!(
-                "is at revision {}, instead of {}",
-                head.revision,
-                ours.revision()
-            ));
-        }
-        if self.etcd().auth_status(url).await? != (auth.enabled, auth.revision) {
-            return differs("has other users or roles");
-        }
-        self.compare(url, ours.revision()).await
-    }
-
-    async fn current_after_seed(&self) -> Result<Arc<Switch>, Fault> {
+    pub(super) async fn current_after_seed(&self) -> Result<Arc<Switch>, Fault> {
         if self.is_seeding() {
             return Err(Fault::other("this node is still importing etcd's snapshot"));
         }

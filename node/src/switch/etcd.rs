@@ -1,7 +1,9 @@
 //! The calls that a switch makes to etcd, and its errors.
 
+use super::Rules;
 use futures_util::stream::BoxStream;
 use quorate_backup::restore::Destination;
+use quorate_kv::auth::Auth;
 use quorate_kv::switch::{AccessRules, SwitchError};
 use quorate_kv::{self as kv, Alarm, KeyValue, LeaseId, RangeRequest, Revision};
 use quorate_member::RequestError;
@@ -97,8 +99,14 @@ pub trait Etcd: Send + Sync {
     async fn voters(&self, url: &str) -> Result<BTreeSet<u64>, Fault>;
     /// Reads the metrics.
     async fn gauges(&self, url: &str) -> Result<Gauges, Fault>;
+    /// Finds out which requests the member accepts.
+    async fn rules(&self, url: &str) -> Result<Rules, Fault>;
+    /// Checks that this client would have the role `root` in an etcd with these users.
+    async fn check_login(&self, auth: &Auth) -> Result<(), Fault>;
+    /// Forgets all connections and tokens. A new etcd would make calls with an old token wait.
+    fn disconnect(&self);
     /// Checks that etcd's certificate is valid for clients that dial these names.
     async fn check_its_tls(&self, url: &str, names: &BTreeSet<String>) -> Result<(), Fault>;
-    /// Checks that this node's client port accepts such clients, and none that etcd rejects.
-    async fn check_our_tls(&self, url: &str, names: &BTreeSet<String>) -> Result<(), Fault>;
+    /// Checks that this node's client port accepts such clients.
+    async fn check_our_tls(&self, names: &BTreeSet<String>) -> Result<(), Fault>;
 }

@@ -101,6 +101,13 @@ impl Switcher {
         };
         let mut fences = self.etcd().alarms(&url).await?;
         fences.retain(|alarm| switch.owns_fence(alarm.member));
+        if fences.is_empty() && switch.failure.is_some() {
+            return Err(Fault::Other(format!(
+                "etcd at {url} is not fenced, and lacks this cluster's writes. It may have been \
+                 restored for the aborted way back. Stop it, and run `quorate switch done`"
+            )));
+        }
+
         // In etcd 3.5, clearing a `NOSPACE` alarm disables ours, until that is disarmed and raised.
         let is_fenced =
             !fences.is_empty() && *fenced_at.get_or_insert(head.revision) == head.revision;

@@ -1,6 +1,7 @@
 //! What every member does during a switch: it routes its clients, and reports in each stage.
 
 use super::fence::may_be_outdated;
+use super::preconditions::require_none;
 use super::{Fault, Head, INTERVAL, POLL, Room, Route, Switcher};
 use futures_util::future::{join_all, select_ok};
 use quorate_kv::switch::{Stage, Step, Switch};
@@ -23,8 +24,8 @@ fn route(stage: Stage, catch_up: CatchUp, urls: Vec<String>) -> Route {
     }
 }
 
-/// Returns the URLs that have passed their probe. If all have failed, our own credentials may be
-/// the cause, so clients may try any that is not known to be another cluster.
+/// Returns the URLs for new connections: those that have passed their probe. If all have failed,
+/// our own credentials may be the cause, so clients may try any that is not another cluster.
 fn usable(urls: &[String], probes: &BTreeMap<String, Result<Head, Fault>>) -> Vec<String> {
     let all_fail = urls
         .iter()
@@ -160,6 +161,8 @@ impl Switcher {
                 self.sleep(POLL).await;
                 continue;
             };
+            // On the way back, the same URLs can lead to a new etcd.
+            self.etcd().disconnect();
             let probe = async |url: &String| loop {
                 let head = self.probe(&switch, url).await;
                 self.local.lock().probes.insert(url.clone(), head);
@@ -203,7 +206,7 @@ impl Switcher {
     async fn report_stage(&self, switch: &Switch, id: u64) -> Result<(), Fault> {
         if switch.stage != Stage::Checking {
             self.until(|| self.port.holds_all()).await;
-        } else if let Some(blocker) = self.own_blockers(switch).await.first() {
+        } else if let Err(blocker) = require_none(&self.own_blockers(switch).await) {
             return self
                 .step(switch, Step::Abort(format!("member {id:x}: {blocker}")))
                 .await;

@@ -9,6 +9,7 @@
 //! every `member` follows it with its `port`, and the `leader` moves it forward. `remote` is the
 //! only part that the simulator replaces. `docs/internals/live-switch.md` explains the design.
 
+mod back;
 mod checks;
 mod commands;
 mod compare;
@@ -19,12 +20,15 @@ mod member;
 mod mirror;
 mod overdue;
 mod port;
+mod preconditions;
 pub mod remote;
 mod seed;
 
 pub use commands::Report;
+pub(crate) use commands::stage_name;
 pub use etcd::{Changes, Etcd, Fault, Gauges, Head};
 pub use port::{Port, Route};
+pub use preconditions::Rules;
 
 use checks::Findings;
 use quorate_backup::restore::Destination;
@@ -51,6 +55,8 @@ pub struct Setup {
     pub etcd: Box<dyn Etcd>,
     /// The local member.
     pub handle: Handle,
+    /// The requests that this node accepts.
+    pub rules: Rules,
     /// The source of all timers.
     pub clock: Arc<dyn Clock>,
     /// Where the first member imports etcd's snapshot.

@@ -4,6 +4,7 @@
 
 use quorate_base::env::locks::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
 use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::sync::Notify;
@@ -38,7 +39,7 @@ struct State {
 }
 
 struct Open {
-    /// The route at admission. A connection that has reached etcd has only that URL in it.
+    /// The route at admission.
     route: Route,
     client: Option<IpAddr>,
     name: Option<String>,
@@ -64,18 +65,6 @@ impl State {
                 .values()
                 .filter_map(|open| open.name.clone())
                 .collect(),
-        }
-    }
-}
-
-impl Open {
-    fn cut_unless_on(&self, route: &Route) {
-        let stays = match (&self.route, route) {
-            (Route::Pass(used), Route::Pass(urls)) => used.iter().any(|url| urls.contains(url)),
-            (used, _) => used == route,
-        };
-        if !stays {
-            self.cut.cancel();
         }
     }
 }
@@ -131,10 +120,13 @@ impl Port {
         if state.route != route {
             tracing::info!(?route, "the client port has a new route");
             state.held_names = state.names();
-            state
-                .open
-                .values()
-                .for_each(|open| open.cut_unless_on(&route));
+
+            // Other URLs matter only to new connections. As without Quorate in between, a client
+            // finds out by itself when its etcd member fails.
+            if discriminant(&state.route) != discriminant(&route) {
+                state.open.values().for_each(|open| open.cut.cancel());
+            }
+
             state.route = route;
             self.changed.notify_waiters();
         }
@@ -167,17 +159,6 @@ impl Port {
     }
 }
 
-impl Admitted {
-    /// Records which etcd member has accepted the connection, so that it closes if that one fails.
-    pub fn reached(&self, url: &str) {
-        let state = &mut *self.port.state.lock();
-        if let Some(open) = state.open.get_mut(&self.number) {
-            open.route = Route::Pass(vec![url.to_owned()]);
-            open.cut_unless_on(&state.route);
-        }
-    }
-}
-
 impl Drop for Admitted {
     fn drop(&mut self) {
         self.port.state.lock().open.remove(&self.number);
@@ -205,17 +186,13 @@ mod tests {
     }
 
     #[test]
-    fn only_the_connections_to_a_failed_etcd_member_are_closed() {
+    fn failed_probe_moves_new_connections_and_closes_none() {
         let port = Arc::new(Port::default());
-        port.set_route(pass(&["a", "b"]));
-        let [to_a, to_b, late] = [(); 3].map(|()| port.try_admit(None, None).unwrap());
-        to_a.reached("a");
-        to_b.reached("b");
+        port.set_route(pass(&["a"]));
+        let open = port.try_admit(None, None).unwrap();
+
         port.set_route(pass(&["b"]));
-        late.reached("a");
-        assert_eq!(
-            [to_a, to_b, late].map(|open| open.cut.is_cancelled()),
-            [true, false, true]
-        );
+        assert!(!open.cut.is_cancelled());
+        assert_eq!(port.try_admit(None, None).unwrap().route, pass(&["b"]));
     }
 }

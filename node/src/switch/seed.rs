@@ -20,7 +20,7 @@ impl Switcher {
         self.local.lock().bootstrap = Some(bootstrap);
     }
 
-    pub(super) fn is_seeding(&self) -> bool {
+    pub(crate) fn is_seeding(&self) -> bool {
         self.setup.handle.status().phase == Phase::Unjoined && self.local.lock().bootstrap.is_some()
     }
 

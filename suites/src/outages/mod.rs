@@ -6,13 +6,13 @@
 //! and the `clients`. `verdict` compares the figures.
 
 pub(crate) mod case;
-mod clients;
+pub(crate) mod clients;
 pub(crate) mod events;
 mod members;
 mod network;
 mod player;
-mod routes;
-mod scenario;
+pub(crate) mod routes;
+pub(crate) mod scenario;
 mod seed;
 pub(crate) mod tools;
 pub(crate) mod verdict;

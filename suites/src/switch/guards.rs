@@ -1,7 +1,8 @@
 //! Makes the mistakes that could give clients two stores, or hold them forever.
 
 use super::load::Load;
-use super::pair::{Pair, Tools, await_log, output, retry, urls};
+use super::pair::{Pair, Tools, await_log, expect_error, output, retry};
+use crate::bench::control::control;
 use anyhow::{Context, Result, ensure};
 use quorate_support::http;
 use quorate_support::process::Process;
@@ -9,12 +10,14 @@ use std::process::{Command, Stdio};
 
 pub fn run(tools: &Tools) -> Result<()> {
     type Case = fn(&mut Pair<'_>) -> Result<()>;
-    let cases: [(&str, Case); 5] = [
+    let cases: [(&str, Case); 7] = [
         ("a second mirror", second_mirror),
         ("a wrong CA after the takeover", wrong_ca),
         ("a leader without the flags", leader_without_flags),
         ("a fence that cannot be lifted", stuck_abort),
         ("separate restores on the way back", separate_restores),
+        ("a write to the old etcd", diverged_source),
+        ("a wiped member after the last step", wiped_members),
     ];
     for (name, case) in cases {
         let mut pair = Pair::new(tools, tools.start_etcd(&tools.sources[0])?)?;
@@ -28,16 +31,6 @@ pub fn run(tools: &Tools) -> Result<()> {
         cleared_space_alarm(&pair).with_context(|| source.program.display().to_string())?;
     }
     println!("switch: a cleared NOSPACE alarm: ok");
-    Ok(())
-}
-
-fn expect_error(result: Result<String>, text: &str) -> Result<()> {
-    ensure!(
-        result
-            .as_ref()
-            .is_err_and(|error| error.to_string().contains(text)),
-        "expected {text:?}: {result:?}"
-    );
     Ok(())
 }
 
@@ -120,8 +113,60 @@ fn separate_restores(pair: &mut Pair<'_>) -> Result<()> {
         pair.etcd.spawn(slot, &[])?;
     }
     pair.etcd.wait_healthy()?;
-    let back = format!("switch back --to {}", urls(&pair.etcd));
-    retry(|| expect_error(pair.admin(&back), "is not another voter"))
+    retry(|| expect_error(pair.hand_back(), "is not another voter"))
+}
+
+fn diverged_source(pair: &mut Pair<'_>) -> Result<()> {
+    let await_metrics = |pair: &Pair<'_>, lines: [&str; 2]| {
+        retry(|| {
+            let (_, page) = http::request(pair.ours.health_port(0), "GET", "/metrics", "")?;
+            ensure!(lines.iter().all(|line| page.contains(line)), "{page}");
+            Ok(())
+        })
+    };
+
+    pair.admin("switch finish")?;
+    retry(|| {
+        pair.tools.control(&pair.etcd, "alarm disarm")?;
+        pair.tools.control(&pair.etcd, "put only etcd")
+    })?;
+    let stage = r#"quorate_switch_stage{diverged="true",stage="Active"} 1"#;
+    await_metrics(pair, [stage, r#"{verdict="degraded"} 1"#])?;
+
+    pair.etcd.kill_all();
+    pair.admin("switch done")?;
+    let stage = r#"quorate_switch_stage{diverged="false",stage="Done"} 1"#;
+    await_metrics(pair, [stage, r#"{verdict="healthy"} 1"#])
+}
+
+/// Each member has the flags that the manual leaves it with, and loses its data.
+fn wiped_members(pair: &mut Pair<'_>) -> Result<()> {
+    const EXISTING: &str = "--initial-cluster-state=existing";
+    pair.admin("switch finish")?;
+    pair.etcd.kill_all();
+    let advice = pair.admin("switch done")?;
+    ensure!(advice.contains(EXISTING), "{advice}");
+
+    for slot in 0..3 {
+        let members = (0..=slot).map(|it| format!("m{it}={}", pair.ours.peer_url(it)));
+        let members = format!("--initial-cluster={}", Vec::from_iter(members).join(","));
+        let flags = [members, EXISTING.to_owned()];
+        let data = pair.ours.data(slot);
+        let kept = data.with_extension("kept");
+
+        pair.ours.kill(slot);
+        std::fs::rename(&data, &kept)?;
+        pair.ours.spawn(slot, &flags)?;
+        let put = control(&pair.tools.etcdctl, &pair.ours, slot, &["put", "a", "b"]);
+        ensure!(put.is_err(), "m{slot} accepts a write without its data");
+
+        pair.ours.kill(slot);
+        drop(std::fs::remove_dir_all(&data));
+        std::fs::rename(&kept, &data)?;
+        pair.ours.spawn(slot, &flags)?;
+        pair.ours.wait_healthy()?;
+    }
+    Ok(())
 }
 
 /// In etcd 3.5, this disables the fence, although its alarm is still listed.

@@ -1,8 +1,9 @@
 //! Checks that Quorate takes over with etcd's revisions, leases and users.
 
-use super::pair::{Pair, Tools, output, retry};
+use super::pair::{Pair, Tools, expect_error, output, retry};
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::Server;
+use std::process::Command;
 
 pub const AUTH: [&str; 7] = [
     "user add root:secret",
@@ -34,10 +35,7 @@ pub fn compare_one(tools: &Tools, source: &Server, has_gap: bool) -> Result<usiz
     let direct = pair.etcd.endpoints();
     let passed = pair.ours.endpoints();
     output(tools.client(&direct, "history", 1))?;
-    std::fs::write(tools.path("password"), "secret\r\n")?;
-    pair.flags.push("--switch-user=root".to_owned());
-    pair.flags
-        .push(format!("--switch-password-file={}", tools.path("password")));
+    pair.use_password()?;
     pair.mirror()?;
     for line in AUTH {
         tools.control(&pair.ours, line)?;
@@ -63,6 +61,7 @@ pub fn compare_one(tools: &Tools, source: &Server, has_gap: bool) -> Result<usiz
     // This checks the data, and must not depend on the speed of the machine.
     pair.admin("switch finish --deadline=15s")?;
     ensure!(pair.is_fenced()?, "etcd accepts writes after the takeover");
+    reject_copies(&pair)?;
     // The leader raises a lifted fence again.
     tools.control(&pair.etcd, "alarm disarm")?;
     retry(|| {
@@ -89,4 +88,37 @@ pub fn compare_one(tools: &Tools, source: &Server, has_gap: bool) -> Result<usiz
         "the old password works"
     );
     Ok(ours.lines().count())
+}
+
+/// Checks that no command takes the fenced etcd for a current source.
+fn reject_copies(pair: &Pair<'_>) -> Result<()> {
+    let tools = pair.tools;
+    let old = format!("https://{}", pair.etcd.endpoint(0));
+    let quorate = |line: &str| {
+        let mut command = Command::new(&tools.quorate.program);
+        let tls = "--cacert=ca.crt --cert=client.crt --key=client.key";
+        command.args(line.split(' ')).args(tls.split(' '));
+        command.arg("--endpoints").arg(&old).current_dir(&tools.dir);
+        command
+    };
+
+    std::fs::write(tools.path("kept.db"), "kept")?;
+    let from = "--from-cacert=ca.crt --from-cert=client.crt --from-key=client.key";
+    for line in [
+        "snapshot save kept.db",
+        "snapshot export --format=etcd kept.db",
+        "export",
+        "sync :key/ synced",
+        &format!("migrate --finish --from={old} {from}"),
+    ] {
+        expect_error(output(quorate(line)), "has a CORRUPT alarm")?;
+    }
+    let kept = std::fs::read(tools.path("kept.db"))?;
+    ensure!(kept == b"kept", "an outdated snapshot has replaced a file");
+
+    output(quorate("snapshot save --allow-stale kept.db"))?;
+    let warnings = quorate("snapshot status kept.db").output()?.stderr;
+    let warnings = String::from_utf8_lossy(&warnings);
+    ensure!(warnings.contains("CORRUPT"), "no warning: {warnings}");
+    Ok(())
 }

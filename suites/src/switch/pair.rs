@@ -51,11 +51,15 @@ impl Tools {
     }
 
     pub fn start_etcd(&self, server: &Server) -> Result<Cluster> {
+        self.start_etcd_with(server, "")
+    }
+
+    pub fn start_etcd_with(&self, server: &Server, flags: &str) -> Result<Cluster> {
         Cluster::start_as(
             server,
             &self.dir.join("etcd"),
             ETCD_PORT,
-            "",
+            flags,
             self.layout(3),
         )
     }
@@ -113,6 +117,16 @@ pub fn output(mut command: Command) -> Result<String> {
     let errors = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{command:?}: {errors}");
     Ok(String::from_utf8(output.stdout)?)
+}
+
+pub fn expect_error(result: Result<String>, text: &str) -> Result<()> {
+    ensure!(
+        result
+            .as_ref()
+            .is_err_and(|error| error.to_string().contains(text)),
+        "expected {text:?}: {result:?}"
+    );
+    Ok(())
 }
 
 /// Repeats `attempt` until it succeeds. After the timeout, it returns the last error.
@@ -196,6 +210,15 @@ impl<'a> Pair<'a> {
         self.ours.spawn(slot, &[&flags[..], &self.flags].concat())
     }
 
+    /// Lets the members that start from now on log in as `root`, with the password `secret`.
+    pub fn use_password(&mut self) -> Result<()> {
+        let file = self.tools.path("password");
+        std::fs::write(&file, "secret\r\n")?;
+        self.flags.push("--switch-user=root".to_owned());
+        self.flags.push(format!("--switch-password-file={file}"));
+        Ok(())
+    }
+
     /// Seeds the first member and adds the others. Returns the time that the seeding took.
     pub fn mirror(&mut self) -> Result<Duration> {
         let start = wait::now();
@@ -257,13 +280,7 @@ impl<'a> Pair<'a> {
 
     /// Checks that an attempt fails with this text, and that etcd then accepts writes.
     pub fn expect_abort(&self, flags: &str, cause: &str) -> Result<()> {
-        let result = self.admin(&format!("switch finish {flags}"));
-        ensure!(
-            result
-                .as_ref()
-                .is_err_and(|error| error.to_string().contains(cause)),
-            "expected {cause:?}: {result:?}"
-        );
+        expect_error(self.admin(&format!("switch finish {flags}")), cause)?;
         ensure!(!self.is_fenced()?, "etcd stays fenced after an abort");
         Ok(())
     }
@@ -278,11 +295,21 @@ impl<'a> Pair<'a> {
 
     /// Replaces the old etcd with a new one that has Quorate's data, and passes the clients to it.
     pub fn switch_back(&mut self) -> Result<()> {
-        self.etcd.kill_all();
+        self.leave(&self.tools.sources[0])?;
+        retry(|| self.hand_back()).map(drop)
+    }
+
+    /// Holds the clients, and restores their data into a new etcd at the old one's URLs.
+    pub fn leave(&mut self, server: &Server) -> Result<()> {
+        let etcdutl = etcd::etcdutl_of(server.name)?;
         let file = self.tools.path("final.db");
+
+        self.etcd.kill_all();
         retry(|| self.admin(&format!("switch back {file}")))?;
-        self.etcd
-            .restore_as(&self.tools.sources[0], &self.tools.etcdutl, &[&file])?;
-        retry(|| self.admin(&format!("switch back --to {}", urls(&self.etcd)))).map(drop)
+        self.etcd.restore_as(server, &etcdutl, &[&file])
+    }
+
+    pub fn hand_back(&self) -> Result<String> {
+        self.admin(&format!("switch back --to {}", urls(&self.etcd)))
     }
 }

@@ -29,6 +29,10 @@ pub fn sizes(tools: &Tools) -> Result<()> {
             peak < MEMORY_LIMIT,
             "the first member has exceeded its memory limit"
         );
+
+        let load = Load::start(tools.client(&pair.ours.endpoints(), "load", RATE))?;
+        pair.switch_back()?;
+        println!("switch: {keys} keys: back: {}", load.finish(3)?);
     }
     Ok(())
 }

@@ -87,14 +87,17 @@ pub fn oracle() -> Result<Oracle> {
     })
 }
 
+/// The names of the server and of etcdutl, for each minor version that a live switch supports.
+const SWITCH_VERSIONS: [(&str, &str, &str); 3] = [
+    ("etcd", "etcdutl", VERSION),
+    ("etcd-3.6", "etcdutl-3.6", "3.6.17"),
+    ("etcd-3.5", "etcdutl-3.5", "3.5.36"),
+];
+
 /// Builds a server of each minor version that a live switch supports, and returns the newest first.
 pub fn switch_sources() -> Result<Vec<Server>> {
     let mut servers = Vec::new();
-    for (name, version) in [
-        ("etcd", VERSION),
-        ("etcd-3.6", "3.6.17"),
-        ("etcd-3.5", "3.5.36"),
-    ] {
+    for (name, _, version) in SWITCH_VERSIONS {
         let [newest, ..] = programs();
         let require = format!("go.etcd.io/etcd/server/v3 v{version}");
         let program = build(
@@ -117,10 +120,18 @@ pub fn switch_sources() -> Result<Vec<Server>> {
 
 /// Builds etcdutl if it is missing, and returns its path.
 pub fn etcdutl() -> Result<PathBuf> {
+    etcdutl_of("etcd")
+}
+
+/// Like [`etcdutl`], for the version of one of the [`switch_sources`].
+pub fn etcdutl_of(server: &str) -> Result<PathBuf> {
+    let known = SWITCH_VERSIONS.into_iter().find(|it| it.0 == server);
+    let (_, name, version) = known.with_context(|| format!("{server} has no etcdutl"))?;
+
     let module = "go.etcd.io/etcd/etcdutl/v3";
     let program = Program {
-        name: "etcdutl",
-        require: format!("{module} v{VERSION}"),
+        name,
+        require: format!("{module} v{version}"),
         // This file is not built. Its import makes Go download etcdutl's dependencies.
         main: "package main\n\nimport _ \"go.etcd.io/etcd/etcdutl/v3/etcdutl\"\n",
     };

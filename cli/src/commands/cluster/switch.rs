@@ -200,7 +200,9 @@ fn meaning(stage: &str) -> &'static str {
         "Aborting" => "etcd may reject writes until a member can reach it, and lift the fence.",
         "Active" => "Quorate serves the clients. Stop etcd, and then run `quorate switch done`.",
         "Done" => {
-            "Quorate serves the clients. The --switch-* flags are needed only to switch back."
+            "Quorate serves the clients. Outside a KvCluster, give every member \
+             --initial-cluster-state=existing, so that none can start an empty cluster after it \
+             has lost its data. The --switch-* flags are needed only to switch back."
         }
         "Leaving" => "The clients wait for `quorate switch back --to URLS`, or for `abort`.",
         "Returned" => "The new etcd serves the clients. Point them at it, and then stop Quorate.",
@@ -279,7 +281,7 @@ async fn leave(client: &Client, file: &Path) -> Result<String, Failure> {
         Part::new(file).map_err(|why| Failure::usage(format!("cannot write {file:?}: {why}")))?;
     client
         .write(
-            "holding the clients",
+            "the clients are not held",
             rpc!(switch.leave(pb::LeaveRequest {})),
         )
         .await?;
@@ -296,7 +298,8 @@ async fn leave(client: &Client, file: &Path) -> Result<String, Failure> {
     })?;
     Ok(format!(
         "saved revision {}, and the clients are waiting. Restore the file into a new etcd without \
-         --bump-revision, and run `quorate switch back --to URLS`.",
+         --bump-revision, start it with this cluster's quota, limits and TLS settings, and run \
+         `quorate switch back --to URLS`.",
         status.revision
     ))
 }

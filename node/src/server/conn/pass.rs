@@ -59,7 +59,6 @@ pub async fn route<F: Future<Output = ()>>(
     let pass = async {
         for url in urls {
             if let Some(mut etcd) = connect(url).await {
-                admitted.reached(url);
                 // Either side may end the connection in any way.
                 return drop(tokio::io::copy_bidirectional(&mut stream, &mut etcd).await);
             }

@@ -129,6 +129,7 @@ impl Service {
                     >= COMMIT_ELECTIONS * self.config.election_ms,
             has_corrupt_alarm: has_alarm(AlarmKind::Corrupt),
             has_space_alarm: has_alarm(AlarmKind::NoSpace),
+            has_diverged_source: self.has_diverged_source(),
             backup: self.backup(),
             members: Vec::from_iter(status.members.iter().map(|it| self.seen(status, it))),
         }

@@ -15,6 +15,7 @@ pub struct View {
     pub is_commit_slow: bool,
     pub has_corrupt_alarm: bool,
     pub has_space_alarm: bool,
+    pub has_diverged_source: bool,
     pub backup: Backup,
     pub members: Vec<Seen>,
 }
@@ -69,7 +70,10 @@ pub fn judge(view: &View) -> Verdict {
         .filter(counts)
         .count()
         .saturating_sub(quorum(view));
-    let has_quorum = matches!(state, State::Healthy | State::Degraded | State::NoSpace(_));
+    let has_quorum = matches!(
+        state,
+        State::Healthy | State::Degraded | State::SourceDiverged | State::NoSpace(_)
+    );
 
     Verdict {
         state,
@@ -105,6 +109,8 @@ fn state(view: &View, is_at_risk: bool) -> State {
         State::Unreported
     } else if serving.is_empty() {
         State::NobodyServes
+    } else if view.has_diverged_source {
+        State::SourceDiverged
     } else if is_at_risk {
         State::Degraded
     } else {

@@ -59,6 +59,10 @@ impl Verdict {
             State::NoQuorum => "The cluster has no quorum, so writes and linearizable reads fail.",
             State::Stalled => "Writes time out, because no quorum stores them in time.",
             State::NobodyServes => "The cluster has a leader, but no voter serves clients.",
+            State::SourceDiverged => {
+                "The etcd from which this cluster switches has changes that the cluster lacks. \
+                 `quorate switch status` describes them."
+            }
             State::Corrupt => {
                 "Requests are rejected, because the CORRUPT alarm is raised. `quorate alarm list` \
                  names the member."

@@ -31,6 +31,7 @@ fn view(voters: u64) -> View {
         is_commit_slow: false,
         has_corrupt_alarm: false,
         has_space_alarm: false,
+        has_diverged_source: false,
         backup: Backup::Off,
         members: Vec::from_iter((0..voters).map(member)),
     }
@@ -53,6 +54,17 @@ fn healthy_cluster_tolerates_the_failure_of_a_minority() {
         assert_eq!(verdict.health(), Health::Healthy);
         assert_eq!(verdict.failures_tolerated, Some(failures));
     }
+}
+
+#[test]
+fn diverged_source_of_a_switch_degrades_a_cluster_that_serves() {
+    let verdict = judge(&View {
+        has_diverged_source: true,
+        ..view(3)
+    });
+    assert_eq!(verdict.state, State::SourceDiverged);
+    assert_eq!(verdict.health(), Health::Degraded);
+    assert_eq!(verdict.failures_tolerated, Some(1));
 }
 
 #[test]

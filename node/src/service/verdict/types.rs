@@ -30,7 +30,7 @@ impl Verdict {
     pub const fn health(&self) -> Health {
         match self.state {
             State::Healthy => Health::Healthy,
-            State::Degraded => Health::Degraded,
+            State::Degraded | State::SourceDiverged => Health::Degraded,
             State::NoSpace(_) => Health::NoSpace,
             State::NoQuorum | State::Stalled | State::NobodyServes | State::Corrupt => {
                 Health::Unavailable
@@ -45,7 +45,7 @@ impl Verdict {
 pub enum Health {
     /// Every member serves, and the backup is not failing.
     Healthy,
-    /// The cluster serves, but a member or the backup is at fault.
+    /// The cluster serves, but a member, the backup or the source of a switch is at fault.
     Degraded,
     /// The cluster serves reads and deletes, but rejects other writes.
     NoSpace,
@@ -90,6 +90,8 @@ pub(super) enum State {
     Corrupt,
     Unreported,
     NoView,
+    /// The etcd of a live switch has writes that this cluster lacks.
+    SourceDiverged,
 }
 
 /// The reason why writes are rejected with `NOSPACE`.
@@ -219,6 +221,7 @@ codec! {
         7 = Corrupt,
         8 = Unreported,
         9 = NoView,
+        10 = SourceDiverged,
     }
 
     enum Resource {

@@ -2,7 +2,7 @@
 
 use super::{BULK_TIMEOUT, CALL_TIMEOUT, Remote};
 use crate::snapshot::{self, Snapshot};
-use crate::switch::{Changes, Etcd, Fault, Gauges, Head};
+use crate::switch::{Changes, Etcd, Fault, Gauges, Head, Rules};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use quorate_api::client::{self as api, Client, Connection, Error, Kind};
@@ -12,6 +12,7 @@ use quorate_backup::restore::Destination;
 use quorate_base::env::Network as _;
 use quorate_base::env::real::RealNetwork;
 use quorate_base::env::threads::offload_bulk;
+use quorate_kv::auth::Auth;
 use quorate_kv::switch::AccessRules;
 use quorate_kv::{Alarm, AlarmKind, KeyValue, LeaseId, RangeRequest, Revision};
 use quorate_member::RequestError;
@@ -21,7 +22,7 @@ use tokio::io::AsyncWriteExt as _;
 use tonic::{Code, Response, Status};
 
 /// As a key, it is the first one. As the end of a range, it means that the range has no end.
-const NUL: Bytes = Bytes::from_static(b"\0");
+pub(super) const NUL: Bytes = Bytes::from_static(b"\0");
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const CHECK_CONNECTION: &str = ". Check that this is etcd's client port, with the right scheme. With \
     TLS, check --switch-cacert, --switch-cert and --switch-key";
@@ -92,7 +93,7 @@ fn key_value(kv: mvccpb::KeyValue) -> KeyValue {
 }
 
 impl Remote {
-    fn client(&self, url: &str, timeout: Duration) -> Result<Client, Fault> {
+    pub(super) fn client(&self, url: &str, timeout: Duration) -> Result<Client, Fault> {
         let mut clients = self.clients.lock();
         if !clients.contains_key(url) {
             clients.insert(url.to_owned(), self.settings.client(url)?);
@@ -101,7 +102,7 @@ impl Remote {
     }
 
     /// Makes a call that is safe to repeat.
-    async fn call<T: Send, F: Future<Output = Result<Response<T>, Status>>>(
+    pub(super) async fn call<T: Send, F: Future<Output = Result<Response<T>, Status>>>(
         &self,
         url: &str,
         timeout: Duration,
@@ -120,7 +121,7 @@ impl Remote {
     }
 
     /// Drops the client, because its certificate or password may have been replaced.
-    fn failed(&self, url: &str, error: &Error) -> Fault {
+    pub(super) fn failed(&self, url: &str, error: &Error) -> Fault {
         if error.kind() != Kind::Compacted {
             self.clients.lock().remove(url);
         }
@@ -325,13 +326,25 @@ impl Etcd for Remote {
         super::metrics::read(url, &self.settings.material()?).await
     }
 
+    async fn rules(&self, url: &str) -> Result<Rules, Fault> {
+        self.read_rules(url).await
+    }
+
+    async fn check_login(&self, auth: &Auth) -> Result<(), Fault> {
+        self.settings.check_login(auth).await
+    }
+
+    fn disconnect(&self) {
+        self.clients.lock().clear();
+    }
+
     async fn check_its_tls(&self, url: &str, names: &BTreeSet<String>) -> Result<(), Fault> {
         super::tls::check_etcd(url, &self.settings.material()?, names).await
     }
 
-    async fn check_our_tls(&self, url: &str, names: &BTreeSet<String>) -> Result<(), Fault> {
+    async fn check_our_tls(&self, names: &BTreeSet<String>) -> Result<(), Fault> {
         match &self.own_tls {
-            Some(port) => super::tls::check_own(port, url, &self.settings.material()?, names).await,
+            Some(port) => super::tls::check_own(port, &self.settings.material()?, names).await,
             None => Ok(()),
         }
     }

@@ -1,10 +1,12 @@
 //! The connection to a real etcd: its settings, and the thread that runs the switch.
 
 mod calls;
+mod login;
 mod metrics;
+mod rules;
 mod tls;
 
-use super::{Fault, Setup, Switcher};
+use super::{Fault, Rules, Setup, Switcher};
 use crate::RunError;
 use crate::config::{InitialState, NodeConfig, Start};
 use crate::service::Service;
@@ -153,18 +155,10 @@ impl SwitchFrom {
         let client = Client::new(&options)
             .map_err(Fault::other)?
             .without_retries();
-        let Some((user, file)) = &self.login else {
-            return Ok(client);
-        };
-        let invalid = |why: String| Fault::Other(format!("--switch-password-file: {why}"));
-        let bytes = Pem::read(file)
-            .map_err(|why| invalid(why.to_string()))?
-            .bytes;
-        let text =
-            quorate_api::text::decode(&bytes).map_err(|why| invalid(format!("{file:?} {why}")))?;
-        let password = text.lines().next().filter(|line| !line.is_empty());
-        let empty = || invalid(format!("{file:?} has no password in its first line"));
-        Ok(client.with_login(user, password.ok_or_else(empty)?))
+        Ok(match self.password()? {
+            Some((user, password)) => client.with_login(user, &password),
+            None => client,
+        })
     }
 }
 
@@ -190,6 +184,7 @@ pub(crate) struct Prepared {
     bootstrap: Option<Bootstrap>,
     /// Makes the segment nonces of the imported data unique.
     identity: u64,
+    rules: Rules,
     part_bytes: usize,
 }
 
@@ -205,7 +200,12 @@ impl Prepared {
         };
         let rejected =
             |why| LifecycleError::Failed(format!("cannot use the --switch-* flags: {why}"));
+        let rules = Rules {
+            txn_ops: config.max_txn_ops.min(rules::TXN_OPS_MAX),
+            ..Rules::of(config)
+        };
         Ok(Some(Self {
+            rules,
             bootstrap: settings.prepare(config, rng).map_err(rejected)?,
             identity: rng.next_u64(),
             part_bytes: (config.max_request_bytes / 2).clamp(1, PART_BYTES),
@@ -228,6 +228,7 @@ impl Prepared {
             urls: self.remote.settings.urls.clone(),
             etcd: Box::new(self.remote),
             handle: handle.clone(),
+            rules: self.rules,
             clock: Arc::clone(clock),
             seed: Destination::new(disk, RESTORE_DIR, self.identity),
             part_bytes: self.part_bytes,

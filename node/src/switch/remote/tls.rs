@@ -1,6 +1,6 @@
 //! Checks that a client with the `--switch-*` files could use either store.
 
-use super::{CALL_TIMEOUT, metrics, tls_for};
+use super::{CALL_TIMEOUT, tls_for};
 use crate::switch::Fault;
 use quorate_api::client::Endpoint;
 use quorate_api::tls::reason::explain_io;
@@ -47,7 +47,6 @@ pub(super) async fn check_etcd(
 
 pub(super) async fn check_own(
     port: &Port,
-    url: &str,
     material: &Material,
     names: &BTreeSet<String>,
 ) -> Result<(), Fault> {
@@ -57,18 +56,6 @@ pub(super) async fn check_own(
                 "a client of etcd that dials {name:?} cannot connect to this member: {error}"
             )));
         }
-    }
-    let anonymous = Material {
-        skip_verify: true,
-        ..Material::default()
-    };
-    let is_open =
-        material.identity.is_some() && shake_hands(port, &anonymous, "localhost").await.is_ok();
-    if is_open && metrics::get(url, "/version", &anonymous).await.is_err() {
-        return Err(Fault::other(
-            "etcd requires client certificates, but this member does not. Set --client-cert-auth \
-             and --trusted-ca-file",
-        ));
     }
     Ok(())
 }

@@ -59,10 +59,11 @@ impl Machine {
                 .map_err(LifecycleError::Failed)?;
         }
         let archiver = self.start_backup(program, running.handle(), &metrics, seed);
+        let rules = quorate_node::sim::switch::Rules::of(&program.config);
         let switcher = program
             .source
             .clone()
-            .map(|source| source.switcher(running.handle(), clock.clone(), disk, seed));
+            .map(|source| source.switcher(running.handle(), rules, clock.clone(), disk, seed));
         let sigterm = Arc::new(Notify::new());
         self.state.lock().node = Some(Node {
             service: Service::new(

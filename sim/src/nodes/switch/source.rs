@@ -8,6 +8,7 @@ use futures_util::{StreamExt as _, stream};
 use quorate_backup::restore::Destination;
 use quorate_base::env::sim::Tape;
 use quorate_base::env::{Clock, Disk, within};
+use quorate_kv::auth::Auth;
 use quorate_kv::switch::{AccessRules, Stage};
 use quorate_kv::{
     self as kv, Alarm, Exported, Import, Imported, Interval, KeyValue, LeaseId, RangeRequest,
@@ -15,7 +16,9 @@ use quorate_kv::{
 };
 use quorate_member::{Handle, RESTORE_DIR};
 use quorate_node::sim::Service;
-use quorate_node::sim::switch::{Changes, Etcd, Fault, Gauges, Head, Route, Setup, Switcher};
+use quorate_node::sim::switch::{
+    Changes, Etcd, Fault, Gauges, Head, Route, Rules, Setup, Switcher,
+};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -41,6 +44,7 @@ impl Source {
     pub fn switcher(
         self,
         handle: Handle,
+        rules: Rules,
         clock: Arc<dyn Clock>,
         disk: Arc<dyn Disk>,
         seed: u64,
@@ -56,6 +60,7 @@ impl Source {
             urls,
             etcd: Box::new(self),
             handle,
+            rules,
             clock,
             seed: Destination::new(disk, RESTORE_DIR, seed),
             // Small entries make ordinary revisions arrive in parts.
@@ -74,7 +79,6 @@ impl Source {
             return admitted.cut.run_until_cancelled(call(service)).await;
         };
         let url = urls.iter().find(|url| self.machine(url).runs())?;
-        admitted.reached(url);
         admitted
             .cut
             .run_until_cancelled(self.send(url, call))
@@ -311,12 +315,28 @@ impl Etcd for Source {
         Err(Fault::other("a simulated node serves no HTTP"))
     }
 
-    // The simulated client ports have no TLS.
+    async fn rules(&self, url: &str) -> Result<Rules, Fault> {
+        let machine = self.machine(url);
+        let rules = machine
+            .program
+            .lock()
+            .as_ref()
+            .map(|it| Rules::of(&it.config));
+        rules.ok_or_else(|| Fault::Unreachable(format!("{url} has no program")))
+    }
+
+    // The simulated calls need no login and no connection, and the client ports have no TLS.
+    async fn check_login(&self, _: &Auth) -> Result<(), Fault> {
+        Ok(())
+    }
+
+    fn disconnect(&self) {}
+
     async fn check_its_tls(&self, _: &str, _: &BTreeSet<String>) -> Result<(), Fault> {
         Ok(())
     }
 
-    async fn check_our_tls(&self, _: &str, _: &BTreeSet<String>) -> Result<(), Fault> {
+    async fn check_our_tls(&self, _: &BTreeSet<String>) -> Result<(), Fault> {
         Ok(())
     }
 }

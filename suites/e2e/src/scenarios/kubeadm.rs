@@ -66,6 +66,20 @@ etcdutl snapshot status /var/backups/etcd/etcd.db
 kubectl create secret generic written-to-quorate-$ATTEMPT --from-literal=c=d
 "#;
 
+/// Checks that the member does not start an empty cluster after it has lost its data.
+const WIPE: &str = r"
+mv $MANIFESTS/etcd.yaml .
+wait_closed 2379
+mv -T /var/lib/etcd /var/lib/etcd.wiped
+mv etcd.yaml $MANIFESTS
+until [ -d /var/lib/etcd ]; do sleep 1; done
+for attempt in 1 2 3; do
+  sleep 3
+  if quorate endpoint health $CLIENT; then exit 1; fi
+done
+rm -r /var/lib/etcd.wiped
+";
+
 pub fn there_and_back(outer: &Kube) -> Result<()> {
     on_own_cluster(outer, move_twice)
 }
@@ -99,13 +113,27 @@ fn on_own_cluster(outer: &Kube, follow: fn(&Kube) -> Result<()>) -> Result<()> {
 
 fn switch_during_rollout(kube: &Kube) -> Result<()> {
     const LEADERS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
-    let follow = |heading| {
+    let follow_in = |attempt, heading| {
         let commands = [section("Switch live")?, section(heading)?].join("\n");
-        run(kube, 1, &commands).context(heading)
+        run(kube, attempt, &commands).context(heading)
     };
     prepare(kube)?;
     run(kube, 1, SETUP)?;
     let stored = objects(kube)?;
+
+    for heading in [
+        "Start the first member",
+        "Point the API servers at Quorate",
+        "Take over",
+        "Stop etcd",
+        "Switch back",
+    ] {
+        follow_in(1, heading)?;
+    }
+    scale(kube, 2)?;
+    println!("  the first attempt has switched back");
+
+    let follow = |heading| follow_in(2, heading);
     follow("Start the first member")?;
     follow("Point the API servers at Quorate")?;
     for name in LEADERS {
@@ -137,14 +165,14 @@ fn switch_during_rollout(kube: &Kube) -> Result<()> {
 
     follow("Stop etcd")?;
     follow("Take etcd's place")?;
-    run(kube, 1, "test -f /var/lib/etcd/member")?;
+    run(kube, 2, "test -f /var/lib/etcd/member")?;
     scale(kube, 1)?;
     let lost = &stored - &objects(kube)?;
     ensure!(
         lost.iter().all(|object| object.starts_with("Pod ")),
         "lost {lost:?}"
     );
-    Ok(())
+    run(kube, 2, WIPE)
 }
 
 fn move_twice(kube: &Kube) -> Result<()> {
