@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 94e78eb0bf84ee7e. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 4c3dfa5dbaa7af18. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -478,6 +478,17 @@ spec:
           severity: warning
     - name: quorate-keyspaces
       rules:
+      - alert: QuorateSwitchDiverged
+        annotations:
+          description: '`quorate switch status` describes them. Keep the data of both
+            stores.'
+          runbook_url: docs/runbook.md#quorateswitchdiverged
+          summary: The etcd from which {{ $labels.namespace }}/{{ $labels.cluster }} switches
+            has changes that the cluster lacks.
+        expr: group by (namespace, cluster) (quorate_switch_stage{job="quorate-member",
+          diverged="true"})
+        labels:
+          severity: warning
       - alert: QuorateKeyspaceQuotaNearlyUsed
         annotations:
           description: At the quota, its puts and lease grants are rejected. Other keyspaces

@@ -1,5 +1,5 @@
 # The operator for its own namespace only, with Roles instead of ClusterRoles.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 94e78eb0bf84ee7e. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 4c3dfa5dbaa7af18. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:

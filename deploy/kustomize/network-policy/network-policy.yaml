@@ -1,5 +1,5 @@
 # The NetworkPolicy for traffic to and from the operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 94e78eb0bf84ee7e. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 4c3dfa5dbaa7af18. Do not edit.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -202,6 +202,16 @@ impl Snapshot {
             .unwrap_or(false)
     }
 
+    /// Logs a warning if the file is from an etcd with a `CORRUPT` alarm.
+    fn warn_if_fenced(&self) {
+        if self.is_fenced() {
+            tracing::warn!(
+                "the restored data is from an etcd with a CORRUPT alarm. It is damaged, or lacks \
+                 the writes since a live switch to Quorate"
+            );
+        }
+    }
+
     /// Like [`Snapshot::unpack`], but rejects a file that Quorate has written, in either format.
     pub(crate) fn unpack_etcd_only(self, to: &Destination) -> Result<(), Error> {
         let mut start = [0; ARCHIVE_MAGIC.len()];
@@ -233,6 +243,7 @@ impl Snapshot {
 pub(crate) fn import(path: &str, to: &Destination) -> Result<(), String> {
     let snapshot = Snapshot::open(Path::new(&to.disk.display(path)), true);
     snapshot
+        .inspect(Snapshot::warn_if_fenced)
         .and_then(|it| it.unpack(to))
         .map_err(|error| error.to_string())
 }

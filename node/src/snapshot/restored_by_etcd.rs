@@ -162,7 +162,9 @@ fn build(config: &NodeConfig, metadata: &Metadata, members: &[Member]) -> Result
         "importing the directory that etcdutl has restored"
     );
     let staging = Staging::new(&new, false)?;
-    Snapshot::verify(database.try_clone()?, false)?.unpack(staging.destination())?;
+    let snapshot = Snapshot::verify(database.try_clone()?, false)?;
+    snapshot.warn_if_fenced();
+    snapshot.unpack(staging.destination())?;
     // The members' files differ, so their content identifies the snapshot.
     let source = content_id(&staging)?;
     let summary = staging.finish(&source, |revision| handover(None, revision, Raise::By(0)))?;

@@ -41,9 +41,9 @@ pub(super) fn require(switch: &Switch, stage: Stage) -> Result<(), Fault> {
     match switch.stage == stage {
         true => Ok(()),
         false => Err(Fault::Other(format!(
-            "this needs the stage {stage:?}, but the stage is {:?}. `quorate switch status` shows the \
+            "this needs the stage {stage:?}, but the stage is {}. `quorate switch status` shows the \
              next step",
-            switch.stage
+            stage_name(switch)
         ))),
     }
 }

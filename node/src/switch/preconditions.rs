@@ -65,7 +65,7 @@ pub(super) fn unmet(rules: Rules, receiver: &Member) -> Vec<String> {
         if limit < needed {
             found.push(format!(
                 "{name} has {flag}={limit}, so it would reject requests that the clients can send \
-                 now. Raise that to {needed}, or lower it in the store that serves them"
+                 now. Raise that to {needed}, as in the other store"
             ));
         }
     }

@@ -10,7 +10,7 @@ use crate::outages::scenario::{
     Activity, Client, Distance, Library, Load, Role, Round, Route, Scenario, Security, Setting,
     Step,
 };
-use crate::outages::verdict::{self, Harm};
+use crate::outages::verdict::{self, Harm, Measure};
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::{Cluster, Server};
 use quorate_support::shell;
@@ -102,7 +102,13 @@ impl Case<'_> {
             rounds: vec![self.round(); 2],
         };
         let on_etcd: [Value; 2] = [restarted.clone(), restarted];
-        verdict::compare(&scenario, true, &[there, back], &on_etcd)
+        let mut harms = verdict::compare(&scenario, true, &[there, back], &on_etcd)?;
+
+        // HTTP/1 needs a connection for each request that is held. In a restart, those fail instead.
+        harms.retain(|harm| {
+            (harm.client.library, harm.measure) != (Library::Gateway, Measure::Reconnections)
+        });
+        Ok(harms)
     }
 
     fn token_flag(&self) -> Result<Option<String>> {

@@ -105,7 +105,7 @@ fn reject_copies(pair: &Pair<'_>) -> Result<()> {
     std::fs::write(tools.path("kept.db"), "kept")?;
     let from = "--from-cacert=ca.crt --from-cert=client.crt --from-key=client.key";
     for line in [
-        "snapshot save kept.db",
+        "snapshot save new.db",
         "snapshot export --format=etcd kept.db",
         "export",
         "sync :key/ synced",

@@ -368,6 +368,15 @@ groups:
           runbook_url: docs/runbook.md#quoratestandbybehind
   - name: quorate-keyspaces
     rules:
+      - alert: QuorateSwitchDiverged
+        expr: group by (namespace, cluster) (quorate_switch_stage{job="quorate-member", diverged="true"})
+        labels:
+          severity: warning
+        annotations:
+          summary: The etcd from which {{ $labels.namespace }}/{{ $labels.cluster }} switches has changes that the cluster lacks.
+          description: '`quorate switch status` describes them. Keep the data of both stores.'
+          runbook_url: docs/runbook.md#quorateswitchdiverged
+
       - alert: QuorateKeyspaceQuotaNearlyUsed
         expr: |
           max by (namespace, cluster, keyspace) (

@@ -110,7 +110,7 @@ pub async fn execute(
         )
     };
     // This fails quickly if the address is wrong.
-    read_status(client).await?;
+    let before = read_status(client).await?;
     require_one_cluster(client).await?;
     let client = &with_timeout(TIMEOUT);
     let printer = Printer::new(common, Format::Table);
@@ -127,15 +127,7 @@ pub async fn execute(
             };
             finish(client, request).await?
         }
-        SwitchCommand::Abort => {
-            client
-                .write("not aborted", rpc!(switch.abort(pb::AbortRequest {})))
-                .await?;
-            format!(
-                "any attempt has ended. {}",
-                meaning(&settled(client).await?.stage)
-            )
-        }
+        SwitchCommand::Abort => abort(client, &before.stage).await?,
         SwitchCommand::Done => {
             client
                 .write("not done", rpc!(switch.done(pb::DoneRequest {})))
@@ -200,9 +192,9 @@ fn meaning(stage: &str) -> &'static str {
         "Aborting" => "etcd may reject writes until a member can reach it, and lift the fence.",
         "Active" => "Quorate serves the clients. Stop etcd, and then run `quorate switch done`.",
         "Done" => {
-            "Quorate serves the clients. Outside a KvCluster, give every member \
-             --initial-cluster-state=existing, so that none can start an empty cluster after it \
-             has lost its data. The --switch-* flags are needed only to switch back."
+            "Quorate serves the clients. Outside a KvCluster, give every member the full \
+             --initial-cluster and --initial-cluster-state=existing, so that none can start an \
+             empty cluster after it has lost its data. The --switch-* flags are needed only to switch back."
         }
         "Leaving" => "The clients wait for `quorate switch back --to URLS`, or for `abort`.",
         "Returned" => "The new etcd serves the clients. Point them at it, and then stop Quorate.",
@@ -274,6 +266,18 @@ async fn finish(client: &Client, request: pb::FinishRequest) -> Result<String, F
         )),
         _ => Err(aborted(&status)),
     }
+}
+
+async fn abort(client: &Client, stage: &str) -> Result<String, Failure> {
+    client
+        .write("not aborted", rpc!(switch.abort(pb::AbortRequest {})))
+        .await?;
+    let status = settled(client).await?;
+
+    if stage == "Leaving" {
+        eprintln!("warning: the exported file is outdated now. Stop any etcd that runs on it.");
+    }
+    Ok(format!("any attempt has ended. {}", meaning(&status.stage)))
 }
 
 async fn leave(client: &Client, file: &Path) -> Result<String, Failure> {

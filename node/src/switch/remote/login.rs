@@ -55,8 +55,9 @@ impl SwitchFrom {
 
         is_root.then_some(()).ok_or_else(|| {
             Fault::other(
-                "auth is enabled, and this member could not log in to the new etcd. Restart the \
-                 members with --switch-user and --switch-password-file, for a user with the role root",
+                "auth is enabled, and the members need a login for the new etcd. Check that they \
+                 have --switch-user, for a user with the role root, and that \
+                 --switch-password-file has its current password",
             )
         })
     }

@@ -61,7 +61,7 @@ async fn choose(client: &Client, file: &Path, stale: Stale) -> Result<Origin, Fa
         Ok((read, connection)) => {
             if client.is_fenced(NOT_SAVED).await? {
                 let doubt = format!("{} {FENCED}", client.endpoints());
-                accept(&doubt, USE_SUCCESSOR, stale.allow_stale || !file.exists())?;
+                accept(&doubt, USE_SUCCESSOR, stale.allow_stale)?;
             }
             return Ok(Origin {
                 connection,
