@@ -2,7 +2,8 @@
 
 use super::commands::require;
 use super::preconditions::{Member, alarm_blocker, require_none, unmet};
-use super::{Fault, Rules, Switcher};
+use super::{Fault, Switcher};
+use futures_util::future::try_join_all;
 use quorate_kv::switch::{Stage, Step};
 use quorate_kv::{AlarmKind, Export};
 use std::collections::BTreeSet;
@@ -74,8 +75,8 @@ impl Switcher {
         // The clients are waiting, so the quick checks come before any comparison.
         for url in &urls {
             self.check_identity(url, cluster, &mut voters).await?;
-            self.check_preconditions(url).await?;
         }
+        try_join_all(urls.iter().map(|url| self.check_preconditions(url))).await?;
         for url in &urls {
             let compared = self.compare(url, self.reader()?.revision()).await;
             compared.map_err(|fault| match fault {
@@ -121,12 +122,6 @@ impl Switcher {
     }
 
     async fn check_preconditions(&self, url: &str) -> Result<(), Fault> {
-        let has_auth = self.reader()?.auth().status.enabled;
-        let ours = Rules {
-            certificates_are_users: self.setup.rules.certificates_are_users && has_auth,
-            ..self.setup.rules
-        };
-
         let gauges = self.etcd().gauges(url).await.map_err(|fault| {
             let remedy = "Only the metrics have the quota. Start etcd without \
                           --listen-client-http-urls, until it has the clients";
@@ -139,7 +134,7 @@ impl Switcher {
             rules: self.etcd().rules(url).await?,
         };
 
-        require_none(&unmet(ours, &receiver))?;
+        require_none(&unmet(self.own_member().rules, &receiver))?;
         self.etcd().check_its_tls(url, &self.port.names()).await
     }
 }

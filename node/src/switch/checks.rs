@@ -177,24 +177,39 @@ impl Switcher {
             return vec![shortage.to_string()];
         }
 
-        let rules = async { self.etcd().rules(&self.source(switch).await?.0).await };
-        let mut found = match rules.await {
-            Ok(rules) => unmet(rules, &self.own_member()),
-            Err(fault) => vec![fault.to_string()],
+        // etcd's members can differ. One that is down has no clients.
+        let read = async |url: &String| {
+            self.head(switch, url).await?;
+            self.etcd().rules(url).await
         };
+        let all = join_all(self.setup.urls.iter().map(read)).await;
+        let is_unknown = all.iter().all(Result::is_err);
+
+        let own = self.own_member();
+        let mut found = BTreeSet::new();
+        for rules in all {
+            match rules {
+                Ok(rules) => found.extend(unmet(rules, &own)),
+                Err(fault) => found.extend(is_unknown.then(|| fault.to_string())),
+            }
+        }
 
         let names = &self.advertised_names() | &self.port.names();
         let tls = self.etcd().check_our_tls(&names).await;
         found.extend(tls.err().map(|fault| fault.to_string()));
-        found
+        Vec::from_iter(found)
     }
 
-    fn own_member(&self) -> Member {
+    pub(super) fn own_member(&self) -> Member {
+        let has_auth = self.reader().is_ok_and(|it| it.auth().status.enabled);
+        let mut rules = self.setup.rules;
+        rules.certificates_are_users &= has_auth;
+
         Member {
             name: "Quorate".to_owned(),
             alarms: self.reader().map(|it| it.alarms()).unwrap_or_default(),
             used_percent: self.local.lock().room.used_percent,
-            rules: self.setup.rules,
+            rules,
         }
     }
 

@@ -101,7 +101,10 @@ impl Switcher {
         };
         let mut fences = self.etcd().alarms(&url).await?;
         fences.retain(|alarm| switch.owns_fence(alarm.member));
-        if fences.is_empty() && switch.failure.is_some() {
+
+        // An etcd that was restored for the way back has this cluster's revisions, and no alarm.
+        let has_aborted_return = switch.failure.is_some();
+        if has_aborted_return && fences.is_empty() && head.revision > switch.verified {
             return Err(Fault::Other(format!(
                 "etcd at {url} is not fenced, and lacks this cluster's writes. It may have been \
                  restored for the aborted way back. Stop it, and run `quorate switch done`"

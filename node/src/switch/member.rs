@@ -5,7 +5,7 @@ use super::preconditions::require_none;
 use super::{Fault, Head, INTERVAL, POLL, Room, Route, Switcher};
 use futures_util::future::{join_all, select_ok};
 use quorate_kv::switch::{Stage, Step, Switch};
-use quorate_member::{CatchUp, Phase};
+use quorate_member::{CatchUp, MemberStatus, Phase};
 use std::collections::BTreeMap;
 
 /// Decides where the clients go in a stage. A member that has not caught up since its start may
@@ -39,6 +39,13 @@ fn usable(urls: &[String], probes: &BTreeMap<String, Result<Head, Fault>>) -> Ve
     probed.filter(is_usable).cloned().collect()
 }
 
+/// Rotates the URLs. A client leaves a failed etcd member by trying its other endpoints, so those
+/// must not all lead to that member.
+fn starting_at(urls: &[String], rank: usize) -> Vec<String> {
+    let endless = urls.iter().cycle().skip(rank);
+    endless.take(urls.len()).cloned().collect()
+}
+
 impl Switcher {
     /// Returns the URLs of the etcd that `switch` refers to.
     pub(super) fn urls<'a>(&'a self, switch: &'a Switch) -> &'a [String] {
@@ -46,6 +53,14 @@ impl Switcher {
             Stage::Returned => &switch.targets,
             _ => &self.setup.urls,
         }
+    }
+
+    /// If all members have the same list, each prefers another URL.
+    fn preferred_urls(&self, switch: &Switch, status: &MemberStatus) -> Vec<String> {
+        let is_shared = self.setup.shares_urls || switch.stage == Stage::Returned;
+        let ids = status.members.iter().map(|member| member.id);
+        let rank = ids.filter(|id| is_shared && *id < status.member_id).count();
+        starting_at(self.urls(switch), rank)
     }
 
     /// Reads the revision at one URL, which must belong to the cluster of `switch`.
@@ -130,7 +145,7 @@ impl Switcher {
             (Phase::Removed | Phase::Stale | Phase::Fenced, _) => Route::Serve,
             (_, Some(Some(switch))) => {
                 let local = self.local.lock();
-                let mut urls = usable(self.urls(&switch), &local.probes);
+                let mut urls = usable(&self.preferred_urls(&switch, &status), &local.probes);
                 // Writes would fail until the fence is lifted, which normally takes only a moment.
                 let awaits_lifting =
                     switch.stage == Stage::Aborting && local.stuck_abort != Some(switch.attempt);
@@ -229,6 +244,13 @@ mod tests {
             route(Stage::Mirroring, CatchUp::Complete, urls.clone()),
             Route::Pass(urls)
         );
+    }
+
+    #[test]
+    fn members_with_the_same_urls_prefer_different_ones() {
+        let urls = ["a", "b", "c"].map(String::from);
+        let orders = [0, 1, 2, 3].map(|rank| starting_at(&urls, rank).concat());
+        assert_eq!(orders, ["abc", "bca", "cab", "abc"]);
     }
 
     #[test]

@@ -51,6 +51,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub struct Setup {
     /// The client URLs of etcd's members, in the order of preference.
     pub urls: Vec<String>,
+    /// Whether all members have the same URLs, whose order is then not a preference.
+    pub shares_urls: bool,
     /// The client for those URLs.
     pub etcd: Box<dyn Etcd>,
     /// The local member.

@@ -5,6 +5,7 @@
 use super::Fault;
 use crate::NodeConfig;
 use quorate_kv::Alarm;
+use quorate_member::config::REQUEST_BYTES_MAX;
 use quorate_member::tls::Callers;
 
 const USED_PERCENT_MAX: u64 = 80;
@@ -18,19 +19,21 @@ pub struct Rules {
     pub txn_ops: usize,
     /// Whether a client needs a certificate to connect.
     pub requires_certificates: bool,
-    /// Whether the common name of a certificate is a user. That matters only with auth.
+    /// Whether the common name of a certificate is a user. It is false while auth is disabled.
     pub certificates_are_users: bool,
 }
 
 impl Rules {
-    /// Returns the rules of a node.
+    /// Returns the rules of a node, as they are once auth is enabled.
     pub fn of(config: &NodeConfig) -> Self {
         let callers = config.tls.client.as_ref().map(|port| port.callers);
+        let requires_certificates = callers == Some(Callers::Required);
         Self {
             request_bytes: config.max_request_bytes,
             txn_ops: config.max_txn_ops,
-            requires_certificates: callers == Some(Callers::Required),
-            certificates_are_users: config.certificates_are_users,
+            requires_certificates,
+            // etcd has no optional certificates, so it could not match those.
+            certificates_are_users: config.certificates_are_users && requires_certificates,
         }
     }
 }
@@ -54,34 +57,55 @@ pub(super) fn unmet(rules: Rules, receiver: &Member) -> Vec<String> {
     let mut found = Vec::from_iter(receiver.alarms.iter().map(|it| alarm_blocker(name, *it)));
     found.extend(quota_blocker(name, receiver.used_percent));
 
-    for (flag, needed, limit) in [
-        (
+    let too_low = |flag: &str, limit: usize, needed: usize| {
+        format!(
+            "{name} has {flag}={limit}, so it would reject requests that the clients can send now. \
+             Raise that to {needed}, as in the other store"
+        )
+    };
+    if rules.request_bytes > REQUEST_BYTES_MAX {
+        found.push(format!(
+            "Quorate accepts requests of at most {REQUEST_BYTES_MAX} bytes. Lower etcd's \
+             --max-request-bytes to that, and check that the clients still work"
+        ));
+    } else if offered.request_bytes < rules.request_bytes {
+        found.push(too_low(
             "--max-request-bytes",
-            rules.request_bytes,
             offered.request_bytes,
-        ),
-        ("--max-txn-ops", rules.txn_ops, offered.txn_ops),
-    ] {
-        if limit < needed {
-            found.push(format!(
-                "{name} has {flag}={limit}, so it would reject requests that the clients can send \
-                 now. Raise that to {needed}, as in the other store"
-            ));
-        }
+            rules.request_bytes,
+        ));
+    }
+    if offered.txn_ops < rules.txn_ops {
+        found.push(too_low("--max-txn-ops", offered.txn_ops, rules.txn_ops));
     }
 
-    if rules.requires_certificates && !offered.requires_certificates {
-        found.push(format!(
-            "clients need a certificate now, but {name} does not require one. Give it \
-             --client-cert-auth and --trusted-ca-file"
-        ));
-    } else if rules.certificates_are_users && !offered.certificates_are_users {
-        found.push(format!(
-            "certificates identify users now, but {name} does not take the user from a \
-             certificate. Give it --client-cert-auth"
-        ));
-    }
+    found.extend(identity_difference(rules, offered).map(|how| format!("{name} {how}")));
     found
+}
+
+/// A difference in one direction locks clients out, and in the other it widens their access.
+const fn identity_difference(rules: Rules, offered: Rules) -> Option<&'static str> {
+    let requires = (rules.requires_certificates, offered.requires_certificates);
+    let users = (rules.certificates_are_users, offered.certificates_are_users);
+    Some(match (requires, users) {
+        ((true, false), _) => {
+            "requires no client certificate, but the other store does. Give it --client-cert-auth \
+             and --trusted-ca-file"
+        }
+        ((false, true), _) => {
+            "requires a client certificate, but the other store does not. Remove its \
+             --client-cert-auth and --trusted-ca-file, or first set them in the other store"
+        }
+        (_, (true, false)) => {
+            "does not take the user from a certificate, but the other store does. Give it \
+             --client-cert-auth"
+        }
+        (_, (false, true)) => {
+            "takes the user from a certificate, but the other store does not. Remove its \
+             --client-cert-auth, or first set that in the other store"
+        }
+        _ => return None,
+    })
 }
 
 pub(super) fn require_none(blockers: &[String]) -> Result<(), Fault> {
@@ -134,6 +158,23 @@ mod tests {
     fn store_that_accepts_as_much_can_get_the_clients() {
         assert_eq!(found(|_| {}), "");
         assert_eq!(found(|it| it.rules.request_bytes += 1), "");
+    }
+
+    #[test]
+    fn store_that_differs_in_the_other_direction_is_rejected_too() {
+        let receiver = Member {
+            rules: RULES,
+            ..Member::default()
+        };
+        let found = |change: fn(&mut Rules)| {
+            let mut rules = RULES;
+            change(&mut rules);
+            unmet(rules, &receiver).concat()
+        };
+
+        assert!(found(|it| it.requires_certificates = false).contains("requires a client"));
+        assert!(found(|it| it.certificates_are_users = false).contains("takes the user"));
+        assert!(found(|it| it.request_bytes = 32 << 20).contains("Lower etcd's"));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! worse than in a restart of etcd.
 
 use super::histories::AUTH;
-use super::pair::{Pair, Tools};
+use super::pair::{Pair, TIMEOUT, Tools, retry};
 use crate::outages;
 use crate::outages::clients::Clients;
 use crate::outages::routes::Target;
@@ -13,7 +13,7 @@ use crate::outages::scenario::{
 use crate::outages::verdict::{self, Harm, Measure};
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::{Cluster, Server};
-use quorate_support::shell;
+use quorate_support::{shell, wait};
 use serde_json::Value;
 
 /// A client must fare worse in this many runs in a row, because elections take a random time.
@@ -73,7 +73,11 @@ pub fn run(tools: &Tools) -> Result<()> {
 impl Case<'_> {
     fn harms(&self) -> Result<Vec<Harm>> {
         let token_flag = self.token_flag()?;
-        let flags = token_flag.clone().unwrap_or_default();
+        // With the default cost, the logins of so many clients would take both cores for seconds.
+        let flags = format!(
+            "--bcrypt-cost=4 {}",
+            token_flag.as_deref().unwrap_or_default()
+        );
         let mut pair = Pair::new(self.tools, self.tools.start_etcd_with(self.source, &flags)?)?;
         pair.flags.extend(token_flag);
         if self.login != Login::None {
@@ -89,7 +93,7 @@ impl Case<'_> {
         pair.mirror()?;
         let clients = self.start("in", &pair.ours)?;
         // etcd's metrics count the streams of the last round until it notices their end.
-        super::pair::retry(|| pair.admin("switch finish"))?;
+        retry(|| pair.admin("switch finish"))?;
         let there = clients.finish()?;
 
         let clients = self.start("back", &pair.ours)?;
@@ -184,9 +188,13 @@ impl Case<'_> {
     }
 }
 
-/// Restarts all members at the same time.
+/// Restarts all members at the same time, as their service managers would.
 fn restart(etcd: &mut Cluster) -> Result<()> {
-    etcd.kill_all();
+    (0..etcd.size()).try_for_each(|slot| shell::signal(etcd.pid(slot), "TERM"))?;
+    wait::until("etcd to stop", TIMEOUT, || {
+        (0..etcd.size()).all(|slot| etcd.exit_status(slot).is_some())
+    })?;
+
     (0..etcd.size()).try_for_each(|slot| etcd.spawn(slot, &[]))?;
     etcd.wait_healthy()
 }

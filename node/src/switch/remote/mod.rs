@@ -175,6 +175,7 @@ struct Remote {
     /// Holds a snapshot while it is read.
     data_dir: PathBuf,
     own_tls: Option<Arc<quorate_member::tls::Port>>,
+    own_txn_ops: usize,
     clients: Mutex<BTreeMap<String, Client>>,
 }
 
@@ -185,6 +186,7 @@ pub(crate) struct Prepared {
     /// Makes the segment nonces of the imported data unique.
     identity: u64,
     rules: Rules,
+    shares_urls: bool,
     part_bytes: usize,
 }
 
@@ -200,12 +202,15 @@ impl Prepared {
         };
         let rejected =
             |why| LifecycleError::Failed(format!("cannot use the --switch-* flags: {why}"));
+        // The operator gives all members the same flags.
+        let shares_urls = config.start == Start::Managed;
         let rules = Rules {
             txn_ops: config.max_txn_ops.min(rules::TXN_OPS_MAX),
             ..Rules::of(config)
         };
         Ok(Some(Self {
             rules,
+            shares_urls,
             bootstrap: settings.prepare(config, rng).map_err(rejected)?,
             identity: rng.next_u64(),
             part_bytes: (config.max_request_bytes / 2).clamp(1, PART_BYTES),
@@ -213,6 +218,7 @@ impl Prepared {
                 settings,
                 data_dir: config.data_dir.clone(),
                 own_tls: tls.client.clone(),
+                own_txn_ops: rules.txn_ops,
                 clients: Mutex::default(),
             },
         }))
@@ -229,6 +235,7 @@ impl Prepared {
             etcd: Box::new(self.remote),
             handle: handle.clone(),
             rules: self.rules,
+            shares_urls: self.shares_urls,
             clock: Arc::clone(clock),
             seed: Destination::new(disk, RESTORE_DIR, self.identity),
             part_bytes: self.part_bytes,

@@ -52,8 +52,11 @@ impl Remote {
     async fn txn_ops(&self, url: &str) -> Result<usize, Fault> {
         let mut accepted = 0;
         let mut rejected = TXN_OPS_MAX + 1;
+        // Both stores normally have the same limit.
+        let mut guesses = [self.own_txn_ops, self.own_txn_ops + 1].into_iter();
         while accepted + 1 < rejected {
-            let ops = accepted.midpoint(rejected);
+            let guess = guesses.find(|ops| (accepted + 1..rejected).contains(ops));
+            let ops = guess.unwrap_or(accepted.midpoint(rejected));
             match self
                 .call(url, CALL_TIMEOUT, |to| allows_ops(to, ops))
                 .await?

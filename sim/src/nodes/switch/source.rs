@@ -58,6 +58,7 @@ impl Source {
         urls.rotate_left(seed as usize % self.etcd.machines.len());
         Switcher::new(Setup {
             urls,
+            shares_urls: seed.is_multiple_of(2),
             etcd: Box::new(self),
             handle,
             rules,
