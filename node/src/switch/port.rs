@@ -121,8 +121,8 @@ impl Port {
             tracing::info!(?route, "the client port has a new route");
             state.held_names = state.names();
 
-            // Other URLs matter only to new connections. A client finds out by itself when its etcd
-            // member fails, and uses another endpoint.
+            // Other URLs matter only to new connections. A client notices when its etcd member
+            // fails, and uses another endpoint.
             if discriminant(&state.route) != discriminant(&route) {
                 state.open.values().for_each(|open| open.cut.cancel());
             }

@@ -108,7 +108,7 @@ impl Case<'_> {
         let on_etcd: [Value; 2] = [restarted.clone(), restarted];
         let mut harms = verdict::compare(&scenario, true, &[there, back], &on_etcd)?;
 
-        // HTTP/1 needs a connection for each request that is held. In a restart, those fail instead.
+        // HTTP/1 needs a connection for each held request. In a restart, those fail instead.
         harms.retain(|harm| {
             (harm.client.library, harm.measure) != (Library::Gateway, Measure::Reconnections)
         });

@@ -220,7 +220,7 @@ fn build_package(cache: &Path, program: &Program, package: &str) -> Result<PathB
         program.require
     );
     std::fs::write(source.join("go.mod"), module)?;
-    // The tests of one of etcdutl 3.5's dependencies do not resolve. The build reports what matters.
+    // The tests of a dependency of etcdutl 3.5 do not resolve. The build reports what matters.
     shell::with_progress(&what, || go::run(&source, &["mod", "tidy", "-e"]))?;
     // Build under a temporary name, because another run may be starting the existing binary.
     let fresh = cache

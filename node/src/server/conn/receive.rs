@@ -194,8 +194,8 @@ async fn hold_back(connection: &Connection, body: &mut Pieces, whole: &mut Block
 }
 
 /// Reads the rest of a rejected body. Dropping it would reset the connection or the stream, and a
-/// client that first sends its whole request would never read the response. Meanwhile, it counts
-/// as an open request.
+/// client that first sends its whole request would never read the response. The body still
+/// counts as an open request.
 async fn discard(mut body: Pieces, _open: Held) {
     let began = Instant::now();
     let mut bytes = 0;
