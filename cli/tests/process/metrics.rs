@@ -5,7 +5,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::fs;
 
-use super::harness::{Cluster, http, wait_for};
+use super::harness::{Cluster, free_ports, http, spawn_node, wait_for};
 
 /// Returns the member metrics that `deploy/metrics.txt` lists.
 fn wanted() -> BTreeSet<String> {
@@ -83,8 +83,10 @@ fn probe_succeeds_when_ready_and_reports_why_it_failed() {
 fn cluster_exports_every_metric_that_dashboards_and_alerts_use() {
     let mut cluster = Cluster::start();
     fail_a_handshake(&mut cluster);
-    let wanted = wanted();
+    let mut wanted = wanted();
     assert!(wanted.len() > 30, "the list is short: {wanted:?}");
+    // The next test covers this one.
+    wanted.remove("quorate_switch_stage");
     wait_for("a write", || {
         let answer = http(cluster.port(0), "PUT", "/key/a", r#"{"value":"1"}"#);
         answer.is_ok_and(|(status, _)| status == 200)
@@ -107,7 +109,6 @@ fn cluster_exports_every_metric_that_dashboards_and_alerts_use() {
             "quorate_raft_peer_matched_index",
             "quorate_cluster_failures_tolerated",
             "quorate_cluster_member_fault",
-            "quorate_switch_stage",
             "etcd_debugging_server_alarms",
             "quorate_tls_handshake_failures_total",
         ]
@@ -115,4 +116,29 @@ fn cluster_exports_every_metric_that_dashboards_and_alerts_use() {
         .all(|name| reported.contains(*name))
     });
     assert!(missing.is_empty(), "no member reports {missing:?}");
+}
+
+#[test]
+fn node_that_switches_from_etcd_exports_its_stage() {
+    let dir = tempfile::tempdir().unwrap();
+    let base = free_ports();
+    let [client, peer, admin, metrics, stopped] = [0, 1, 2, 3, 4].map(|offset| base + offset);
+    let mut args = vec![format!("--data-dir={}", dir.path().join("data").display())];
+    for (flag, port) in [
+        ("listen-client-urls", client),
+        ("advertise-client-urls", client),
+        ("listen-peer-urls", peer),
+        ("initial-advertise-peer-urls", peer),
+        ("listen-metrics-urls", metrics),
+        ("switch-from", stopped),
+    ] {
+        args.push(format!("--{flag}=http://127.0.0.1:{port}"));
+    }
+    args.push(format!("--listen-admin=127.0.0.1:{admin}"));
+
+    let _node = spawn_node(&args, &dir.path().join("log"));
+    let stage = r#"quorate_switch_stage{diverged="false",stage="Seeding"} 1"#;
+    wait_for("the stage", || {
+        http(metrics, "GET", "/metrics", "").is_ok_and(|(_, page)| page.contains(stage))
+    });
 }
