@@ -285,7 +285,7 @@ async fn leave(client: &Client, file: &Path) -> Result<String, Failure> {
         Part::new(file).map_err(|why| Failure::usage(format!("cannot write {file:?}: {why}")))?;
     client
         .write(
-            "the clients are not held",
+            "holding the clients",
             rpc!(switch.leave(pb::LeaveRequest {})),
         )
         .await?;

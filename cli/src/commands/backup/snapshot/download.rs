@@ -59,10 +59,7 @@ async fn choose(client: &Client, file: &Path, stale: Stale) -> Result<Origin, Fa
     };
     let failure = match client.api.open(rpc!(kv.range(read.clone()))).await {
         Ok((read, connection)) => {
-            if client.is_fenced(NOT_SAVED).await? {
-                let doubt = format!("{} {FENCED}", client.endpoints());
-                accept(&doubt, USE_SUCCESSOR, stale.allow_stale)?;
-            }
+            check_alarms(client, stale).await?;
             return Ok(Origin {
                 connection,
                 header: read.header.unwrap_or_default(),
@@ -88,6 +85,26 @@ async fn choose(client: &Client, file: &Path, stale: Stale) -> Result<Origin, Fa
     let is_allowed = stale.allow_stale || is_alone && !file.exists();
     accept(&doubt, "Add the other members to --endpoints", is_allowed)?;
     Ok(origin)
+}
+
+async fn check_alarms(client: &Client, stale: Stale) -> Result<(), Failure> {
+    match client.is_fenced("listing the alarms").await {
+        Ok(false) => Ok(()),
+        Ok(true) => {
+            let doubt = format!("{} {FENCED}", client.endpoints());
+            accept(&doubt, USE_SUCCESSOR, stale.allow_stale)
+        }
+        // A store that completes no writes still serves reads, but does not list its alarms.
+        Err(failure) => {
+            let doubt = failure.to_string();
+            let doubt = doubt
+                .lines()
+                .next()
+                .unwrap_or_default()
+                .trim_end_matches('.');
+            accept(doubt, "Try again", stale.allow_stale)
+        }
+    }
 }
 
 /// Warns about data that may lack acknowledged writes, or rejects it.
