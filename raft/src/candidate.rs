@@ -23,17 +23,18 @@ pub(crate) struct Campaign {
 impl Campaign {
     /// Starts a pre-vote for the next term by sending a request to all other voters. Our own
     /// pre-vote counts immediately, because it is not binding.
-    pub fn ask(common: &mut Common, out: &mut Output) -> Self {
+    pub fn begin_pre_vote(common: &mut Common, out: &mut Output) -> Self {
         common.timer.new_attempt(&common.config, common.term());
         let mut campaign = Self::default();
         campaign.votes.insert(common.id(), true);
-        let question = Message::PreVote {
+
+        let request = Message::PreVote {
             last: common.log.last(),
         };
         to_other_voters(
             common,
             Term(common.term().0 + 1),
-            &question,
+            &request,
             Need::Nothing,
             out,
         );
@@ -42,7 +43,7 @@ impl Campaign {
 
     /// Starts an election in a new term and votes for ourselves. The vote requests are sent, and
     /// our own vote counts, only once that vote is durable (A2, A9).
-    pub fn begin(common: &mut Common, transfer: bool, out: &mut Output) -> Self {
+    pub fn begin_election(common: &mut Common, transfer: bool, out: &mut Output) -> Self {
         let term = Term(common.term().0 + 1);
         common.adopt_term(term);
         assert!(
@@ -54,6 +55,7 @@ impl Campaign {
             vote: Some(common.id()),
         });
         common.timer.restart();
+
         mark!("election: while joint", common.log.membership().is_joint());
         let request = Message::Vote {
             last: common.log.last(),
@@ -74,13 +76,20 @@ impl Campaign {
         }
     }
 
-    pub fn step_pre(&mut self, common: &mut Common, envelope: Envelope, out: &mut Output) -> Turn {
+    /// Handles a message as a pre-candidate, and then checks whether the pre-vote is decided.
+    pub fn step_pre_vote(
+        &mut self,
+        common: &mut Common,
+        envelope: Envelope,
+        out: &mut Output,
+    ) -> Turn {
         let Envelope {
             from,
             to: _,
             term,
             message,
         } = envelope;
+
         match message {
             Message::PreVote { last } => common.answer_pre_vote(from, term, last, out),
             Message::PreVoteResponse { granted } => {
@@ -112,16 +121,24 @@ impl Campaign {
             // `Node::step` handles these in every role.
             Message::Fetch { .. } | Message::Fetched { .. } | Message::Offer { .. } => {}
         }
-        self.decide(common)
+
+        self.decide_pre_vote(common)
     }
 
-    pub fn step(&mut self, common: &mut Common, envelope: Envelope, out: &mut Output) -> Turn {
+    /// Handles a message as a candidate, and then checks whether the election is decided.
+    pub fn step_election(
+        &mut self,
+        common: &mut Common,
+        envelope: Envelope,
+        out: &mut Output,
+    ) -> Turn {
         let Envelope {
             from,
             to: _,
             term,
             message,
         } = envelope;
+
         match message {
             Message::PreVote { last } => common.answer_pre_vote(from, term, last, out),
             // Ignore a late response to the pre-vote that preceded this election (A10).
@@ -147,10 +164,11 @@ impl Campaign {
             // `Node::step` handles these in every role.
             Message::Fetch { .. } | Message::Fetched { .. } | Message::Offer { .. } => {}
         }
-        self.decide_candidate(common)
+
+        self.decide_election(common)
     }
 
-    pub fn decide(&self, common: &Common) -> Turn {
+    pub fn decide_pre_vote(&self, common: &Common) -> Turn {
         match self.tally(common) {
             Tally::Won => Turn::Campaign { transfer: false },
             Tally::Lost => Turn::Follow(RoleChange::Lost),
@@ -158,7 +176,7 @@ impl Campaign {
         }
     }
 
-    pub fn decide_candidate(&self, common: &Common) -> Turn {
+    pub fn decide_election(&self, common: &Common) -> Turn {
         match self.tally(common) {
             Tally::Won => Turn::Lead,
             Tally::Lost => Turn::Follow(RoleChange::Lost),

@@ -24,6 +24,7 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 
 impl Leader {
+    /// Appends the membership that `changes` lead to, and returns the ID of its entry.
     pub fn propose_membership(
         &mut self,
         common: &mut Common,
@@ -33,6 +34,7 @@ impl Leader {
         out: &mut Output,
     ) -> Result<(EntryId, Turn), ChangeError> {
         let next = self.check_change(common, changes, expected, &context)?;
+
         let id = EntryId {
             term: common.term(),
             index: common.log.last().index.next(),
@@ -62,16 +64,19 @@ impl Leader {
             mark!("change: refused by a new leader");
             return Err(ChangeError::TermNotCommitted);
         }
+
         let current = common.log.membership_index();
-        let in_force = common.log.membership();
-        if in_force.is_joint() || current > common.commit() {
+        let membership = common.log.membership();
+        if membership.is_joint() || current > common.commit() {
             mark!("change: refused while one is pending");
             return Err(ChangeError::Pending);
         }
+        // The caller chose the changes for the membership at `expected`.
         if expected != current {
             return Err(ChangeError::StaleIndex { current });
         }
-        let next = in_force
+
+        let next = membership
             .changed(changes, context)
             .map_err(ChangeError::Invalid)?;
         self.check_promotions(common, &next)?;
@@ -109,18 +114,21 @@ impl Leader {
     /// next membership has a quorum. Such a leader must transfer leadership first.
     fn check_availability(&self, common: &Common, next: &Membership) -> Result<(), ChangeError> {
         let me = common.id();
-        let now = common.log.membership();
-        if next.voters == now.voters {
+        let current = common.log.membership();
+        if next.voters == current.voters {
             return Ok(());
         }
+
         self.check_contact(common, &next.voters, None)?;
         if next.is_voter(me) {
             return Ok(());
         }
-        if now.voters.len().is_multiple_of(2) {
+
+        // This leader is giving up its vote, so the others must be able to replace it.
+        if current.voters.len().is_multiple_of(2) {
             return Err(ChangeError::TransferFirst);
         }
-        self.check_contact(common, &now.voters, Some(me))
+        self.check_contact(common, &current.voters, Some(me))
     }
 
     /// Checks that a majority of `voters` is responding, not counting `without`.
@@ -140,6 +148,7 @@ impl Leader {
                 Contact::Silent => {}
             }
         }
+
         let needed = majority(voters.len());
         if alive >= needed {
             Ok(())
@@ -152,6 +161,7 @@ impl Leader {
         }
     }
 
+    /// Appends a membership entry, and adapts replication and pending reads to it.
     fn append_membership(
         &mut self,
         common: &mut Common,
@@ -164,6 +174,7 @@ impl Leader {
             membership: Arc::new(membership),
             context,
         };
+
         // The membership takes effect on append (thesis §4.1). Replication to new members starts,
         // and the new quorum applies both to commits (in `append`) and to reads.
         let turn = self.append(common, [payload], out);
@@ -171,6 +182,7 @@ impl Leader {
             index,
             rolled_back: false,
         });
+
         self.track_members(common);
         self.replicate_to_all(common, out);
         self.confirm_reads(common, out);
@@ -185,12 +197,14 @@ impl Leader {
         if !committed || !self.knows_commit(common) {
             return Turn::Stay;
         }
+
         if membership.is_joint() {
             return self.leave_joint(common, out);
         }
         if membership.is_voter(common.id()) {
             return Turn::Stay;
         }
+
         mark!("change: the leader removed itself");
         self.name_successor(common, out);
         Turn::Follow(RoleChange::Removed)
@@ -209,6 +223,7 @@ impl Leader {
         if !membership.is_joint() || !committed || !self.knows_commit(common) {
             return Turn::Stay;
         }
+
         if membership.voters.contains(&common.id()) {
             mark!(
                 "change: a new leader leaves joint",
@@ -218,6 +233,8 @@ impl Leader {
             let context = Arc::clone(&membership.leave_context);
             return self.append_membership(common, membership.left(), context, out);
         }
+
+        // Transfer leadership to the responding incoming voter that has the most entries.
         let alive = membership
             .voters
             .iter()
@@ -237,8 +254,8 @@ impl Leader {
     fn name_successor(&self, common: &Common, out: &mut Output) {
         let last = common.log.last().index;
         let voters = &common.log.membership().voters;
-        let ready = voters.iter().find(|id| self.held_by(common, **id) == last);
-        if let Some(successor) = ready {
+        let up_to_date = voters.iter().find(|id| self.held_by(common, **id) == last);
+        if let Some(successor) = up_to_date {
             common.send(*successor, Message::TimeoutNow, Need::Nothing, out);
         }
     }

@@ -71,9 +71,11 @@ pub(crate) enum Need {
 }
 
 impl Common {
+    /// Validates the configuration and the state from disk, and builds the state from them.
     pub fn new(config: Config, restored: Restored) -> Result<Self, StartError> {
         check_config(&config)?;
         check_restored(&restored)?;
+
         let Restored {
             hard_state,
             snapshot,
@@ -86,6 +88,7 @@ impl Common {
         // Clamp the stored commit index, which can be past the log's end or below `applied`.
         let commit = commit.min(log.last().index).max(applied);
         let timer = Timer::new(&config, hard_state.term);
+
         let mut fetching = Fetching::default();
         let repair = repair.map(|lost| {
             fetching.salvage.extend(lost.remnants);
@@ -96,11 +99,13 @@ impl Common {
                 restored: None,
             }
         });
+
         // No entries can be applied while the state machine is lost.
         let commit = match &repair {
             Some(repair) if repair.state_is_lost => applied,
             Some(_) | None => commit,
         };
+
         Ok(Self {
             config,
             hard_state,
@@ -159,9 +164,10 @@ impl Common {
         let from = self.hard_state;
         assert!(
             to.term > from.term
-                || (to.term == from.term && from.vote.is_none_or(|v| to.vote == Some(v))),
+                || (to.term == from.term && from.vote.is_none_or(|vote| to.vote == Some(vote))),
             "{from:?} must not become {to:?}: a term never shrinks and a vote is given once"
         );
+
         if to != from {
             self.hard_state = to;
             self.hard_state_unsaved = true;
@@ -196,7 +202,9 @@ impl Common {
         if self.leader == leader {
             return;
         }
+
         self.leader = leader;
+        // The new leader may not support receipts, so the driver must enable them again.
         self.sends_receipts = false;
         self.drop_forwarded(out);
         out.notices.push(Notice::LeaderChanged {
@@ -245,6 +253,9 @@ impl Common {
         out: &mut Output,
     ) {
         assert!(to != self.id(), "member {to} talks to itself: {message:?}");
+
+        // Find the write that the message must wait for. If it needs two, the later one is enough,
+        // because a write counts only once all earlier ones are durable.
         let hard_state_write = if self.hard_state_is_durable() {
             None
         } else {
@@ -255,6 +266,7 @@ impl Common {
             Need::HardState => hard_state_write,
             Need::Log(index) => hard_state_write.max(self.log.write_covering(index)),
         };
+
         let envelope = Envelope {
             from: self.id(),
             to,
@@ -283,18 +295,24 @@ impl Common {
             });
             self.hard_state_unsaved = false;
         }
+
+        // Committed entries are durable on a quorum, so they do not wait for our own disk.
         if self.applied < self.commit {
             out.apply
                 .extend(self.log.between(self.applied, self.commit).cloned());
             self.applied = self.commit;
         }
+
         self.assert_order();
     }
 
+    /// Asserts `base <= applied <= commit <= last` and `base <= durable <= last`, and that no entry
+    /// is from a later term than ours.
     fn assert_order(&self) {
         let base = self.log.base();
         let last = self.log.last();
         let durable = self.log.durable();
+
         assert!(
             base.index <= self.applied,
             "log begins at {base}, applied {}",
@@ -334,6 +352,7 @@ impl Common {
         self.forwarded.get(&read).map(|forwarded| forwarded.commit)
     }
 
+    /// Asks the leader for a read index. A repeated request keeps the commit index of the first.
     pub fn forward_read(&mut self, read: ReadId, leader: MemberId, out: &mut Output) {
         let forwarded = Forwarded {
             waited_ticks: 0,
@@ -341,6 +360,8 @@ impl Common {
         };
         self.forwarded.insert(read, forwarded);
 
+        // A plain request confirms the leader, so it must wait until our term is durable. The
+        // unsynced one confirms nothing, and can be sent immediately.
         if self.sends_receipts && !self.hard_state_is_durable() {
             self.send(
                 leader,
@@ -380,52 +401,56 @@ impl Common {
         let Some(leader) = self.leader else {
             return;
         };
-        let mut late = Vec::new();
+
+        let mut overdue = Vec::new();
         for (read, forwarded) in &mut self.forwarded {
             forwarded.waited_ticks += 1;
             if 2 * forwarded.waited_ticks >= self.config.election_ticks {
                 mark!("read: its answer is late");
-                late.push(*read);
+                overdue.push(*read);
             }
         }
-        for read in late {
+
+        for read in overdue {
             self.forward_read(read, leader, out);
         }
     }
 }
 
 fn check_config(config: &Config) -> Result<(), StartError> {
-    let refuse = |wrong: bool, what| {
-        if wrong {
+    let reject_if = |is_invalid: bool, what| {
+        if is_invalid {
             Err(StartError::Config(what))
         } else {
             Ok(())
         }
     };
-    refuse(config.id == MemberId(0), "the member ID must not be 0")?;
-    refuse(config.heartbeat_ticks == 0, "heartbeat_ticks must not be 0")?;
-    refuse(
+
+    reject_if(config.id == MemberId(0), "the member ID must not be 0")?;
+    reject_if(config.heartbeat_ticks == 0, "heartbeat_ticks must not be 0")?;
+    reject_if(
         config.election_ticks <= config.heartbeat_ticks,
         "election_ticks must be greater than heartbeat_ticks",
     )?;
-    refuse(
+    reject_if(
         config.election_ticks > u32::MAX / 4,
         "election_ticks is too large",
     )?;
-    refuse(
+    reject_if(
         config.inflight_appends_max == 0,
         "inflight_appends_max must not be 0",
     )?;
-    refuse(
+    reject_if(
         config.append_bytes_max == 0,
         "append_bytes_max must not be 0",
     )?;
-    refuse(
+    reject_if(
         config.pending_reads_max == 0,
         "pending_reads_max must not be 0",
     )
 }
 
+/// Checks that the snapshot, the log, the term and the applied index from disk fit together.
 fn check_restored(restored: &Restored) -> Result<(), StartError> {
     let Restored {
         hard_state,
@@ -435,9 +460,12 @@ fn check_restored(restored: &Restored) -> Result<(), StartError> {
         applied,
         repair,
     } = restored;
+
     if !snapshot.membership.is_consistent() || snapshot.membership_index > snapshot.last.index {
         return Err(StartError::Membership(snapshot.membership_index));
     }
+
+    // The entries must continue the snapshot without a gap, and their terms must never decrease.
     let mut last = snapshot.last;
     for entry in entries {
         let index = entry.id.index;
@@ -460,6 +488,8 @@ fn check_restored(restored: &Restored) -> Result<(), StartError> {
         }
         last = entry.id;
     }
+
+    // A term is durable before its entries are, so not even a lost entry can have a later term.
     let end = repair.as_ref().and_then(|repair| repair.end);
     let newest = last.max(end.unwrap_or_default());
     if newest.term > hard_state.term {
@@ -468,6 +498,8 @@ fn check_restored(restored: &Restored) -> Result<(), StartError> {
             found: newest.term,
         });
     }
+
+    // Applying resumes after `applied`, so that index must be within the log.
     if *applied > last.index {
         return Err(StartError::AppliedBeyondLog {
             applied: *applied,

@@ -26,7 +26,7 @@ impl Node {
     /// Returns the reason why no correct member can have sent `envelope`, or `None` if one can.
     pub fn impossible(&self, envelope: &Envelope) -> Option<&'static str> {
         let common = &self.common;
-        let claims_our_term = envelope.term == common.term() && envelope.message.is_a_leaders();
+        let claims_our_term = envelope.term == common.term() && envelope.message.is_from_leader();
         let is_other = |leader: MemberId| leader != envelope.from;
 
         (claims_our_term && common.leader().is_some_and(is_other))
@@ -51,14 +51,17 @@ impl Node {
         };
 
         // Compare only the entries up to our commit index. Later ones may legitimately differ.
-        let known = entries.iter().map(|entry| entry.id);
-        let known = known.take_while(|id| id.index <= common.commit());
-        let mut known = core::iter::once(*prev).chain(known);
-        known.any(|id| is_committed_otherwise(common, id))
+        let comparable = entries
+            .iter()
+            .map(|entry| entry.id)
+            .take_while(|id| id.index <= common.commit());
+        core::iter::once(*prev)
+            .chain(comparable)
+            .any(|id| conflicts_with_committed(common, id))
     }
 }
 
-fn is_committed_otherwise(common: &Common, id: EntryId) -> bool {
+fn conflicts_with_committed(common: &Common, id: EntryId) -> bool {
     let ours = common.log.term_at(id.index);
     id.index <= common.commit() && ours.is_some_and(|ours| ours != id.term)
 }

@@ -20,6 +20,7 @@ pub(crate) fn step(common: &mut Common, envelope: Envelope, out: &mut Output) ->
         term,
         message,
     } = envelope;
+
     match message {
         Message::PreVote { last } => common.answer_pre_vote(from, term, last, out),
         Message::Vote { last, transfer: _ } => common.answer_vote(from, last, out),
@@ -49,6 +50,7 @@ pub(crate) fn step(common: &mut Common, envelope: Envelope, out: &mut Output) ->
         // `Node::step` handles these in every role.
         Message::Fetch { .. } | Message::Fetched { .. } | Message::Offer { .. } => {}
     }
+
     Turn::Stay
 }
 
@@ -65,10 +67,14 @@ fn append(
         common.ignore(from, "append: entries out of order", out);
         return;
     }
+
+    // Our state machine is lost, so ask for a snapshot, and store no entries until it is installed.
     if let Some(repair) = common.repair.filter(|repair| repair.state_is_lost) {
         mark!("repair: entries before the state");
         return answer_repairing(common, from, repair, Need::HardState, out);
     }
+
+    // Every leader has all committed entries, so a mismatch among them means data loss.
     if let Some(ours) = common.log.term_at(prev.index)
         && prev.index <= common.commit()
     {
@@ -81,6 +87,7 @@ fn append(
             prev.term,
         );
     }
+
     // Committed entries always match, even those that were trimmed from our log (B5).
     if prev.index > common.commit() && !common.log.contains(prev) {
         mark!("append: refused");
@@ -94,9 +101,11 @@ fn append(
         answer(common, from, outcome, Need::HardState, out);
         return;
     }
+
     let end = entries.last().map_or(prev.index, |entry| entry.id.index);
     mark!("append: older than the commit index", end < common.commit());
     store(common, entries, out);
+
     // Below our commit index every leader's log equals ours (thesis §3.6.3).
     let last = end.max(common.commit());
     common.commit_to(commit.min(last));
@@ -114,10 +123,12 @@ fn answer(
     out: &mut Output,
 ) {
     let Some(mut repair) = common.repair else {
+        // The response may have to wait for the disk. A receipt lets the leader continue before
+        // that.
         let is_conflict = matches!(outcome, AppendOutcome::Conflict { .. });
-        let is_late = !common.hard_state_is_durable()
+        let is_unsynced = !common.hard_state_is_durable()
             || matches!(need, Need::Log(last) if last > common.log.durable());
-        if common.sends_receipts && is_late {
+        if common.sends_receipts && is_unsynced {
             common.send(from, Message::Received { outcome }, Need::Nothing, out);
             // Skip the later `AppendResponse` to a conflict, which would restart replication again.
             if is_conflict {
@@ -126,6 +137,8 @@ fn answer(
         }
         return common.send(from, Message::AppendResponse { outcome }, need, out);
     };
+
+    // Remember where the logs may match, because responses to heartbeats repeat that hint.
     match outcome {
         AppendOutcome::Matched { last: index } => {
             let term = common.log.term_at(index);
@@ -139,6 +152,7 @@ fn answer(
         AppendOutcome::Repairing { .. } => {}
     }
     common.repair = Some(repair);
+
     answer_repairing(common, from, repair, need, out);
 }
 
@@ -146,13 +160,15 @@ fn answer(
 /// is known to match the leader's log.
 pub(crate) fn send_receipt(common: &Common, out: &mut Output) {
     let end = common.log.last();
-    let is_late = !common.hard_state_is_durable() || end.index > common.log.durable();
+    let is_unsynced = !common.hard_state_is_durable() || end.index > common.log.durable();
     if let Some(leader) = common.leader()
         && common.sends_receipts
-        && is_late
+        && is_unsynced
     {
-        let is_leaders = end.term == common.term();
-        let last = if is_leaders {
+        // Only this leader creates entries of this term, so such an entry proves that the logs
+        // match up to it. Otherwise only the committed entries are certain.
+        let is_current_term = end.term == common.term();
+        let last = if is_current_term {
             end.index
         } else {
             common.commit()
@@ -162,6 +178,7 @@ pub(crate) fn send_receipt(common: &Common, out: &mut Output) {
     }
 }
 
+/// Reports the progress of our repair to the leader, in response to any append or heartbeat.
 fn answer_repairing(
     common: &Common,
     from: MemberId,
@@ -174,6 +191,7 @@ fn answer_repairing(
         let support = Message::HeartbeatResponse { round: 0 };
         common.send(from, support, Need::HardState, out);
     }
+
     let outcome = AppendOutcome::Repairing {
         hint: repair.hint,
         commit: common.commit(),
@@ -185,13 +203,16 @@ fn answer_repairing(
 /// Appends the entries that we do not have yet. The log is truncated only at a conflicting entry,
 /// so a late or duplicate append that ends before the end of our log removes nothing (B5).
 pub(crate) fn store(common: &mut Common, entries: Vec<Entry>, out: &mut Output) {
-    let before = common.log.membership_index();
-    let mut cut = None;
+    let old_membership_index = common.log.membership_index();
+    let mut cut_from = None;
     for entry in entries {
         let EntryId { term, index } = entry.id;
+        // Skip an entry that we have, or that is committed and no longer in memory.
         if index < common.log.base().index || common.log.term_at(index) == Some(term) {
             continue;
         }
+
+        // We have a different entry at this index. The leader's log replaces it and all later ones.
         if index <= common.log.last().index {
             assert!(
                 index > common.commit(),
@@ -202,16 +223,18 @@ pub(crate) fn store(common: &mut Common, entries: Vec<Entry>, out: &mut Output) 
             );
             mark!("append: cuts the log");
             common.log.cut(index);
-            cut = Some(index);
+            cut_from = Some(index);
         }
         common.log.push(entry);
     }
-    if let Some(from) = cut {
+
+    if let Some(from) = cut_from {
         out.notices.push(Notice::LogCut { from });
     }
-    let rolled_back = cut.is_some_and(|from| before >= from);
+
+    let rolled_back = cut_from.is_some_and(|from| old_membership_index >= from);
     let index = common.log.membership_index();
-    if rolled_back || index != before {
+    if rolled_back || index != old_membership_index {
         mark!("change: rolled back", rolled_back);
         // A membership that was truncated and then replaced also counts as rolled back.
         out.notices
@@ -219,6 +242,8 @@ pub(crate) fn store(common: &mut Common, entries: Vec<Entry>, out: &mut Output) 
     }
 }
 
+/// Returns whether a leader of `term` can have sent `entries` after `prev`. Indexes must be
+/// consecutive, terms must not decrease or exceed `term`, and memberships must be usable.
 pub(crate) fn is_well_formed(prev: EntryId, entries: &[Entry], term: Term) -> bool {
     let mut last = prev;
     let in_order = entries.iter().all(|entry| {
@@ -227,6 +252,7 @@ pub(crate) fn is_well_formed(prev: EntryId, entries: &[Entry], term: Term) -> bo
         last = entry.id;
         follows && entry.brings_a_usable_membership()
     });
+    // Only the position before the first entry has index 0 or term 0, and it has both.
     in_order && last.term <= term && (prev.index.0 == 0) == (prev.term.0 == 0)
 }
 
@@ -240,19 +266,21 @@ fn committed(common: &mut Common, last: EntryId) {
     }
 }
 
+/// Learns the commit index from a heartbeat, and confirms the sender's leadership.
 fn heartbeat(common: &mut Common, from: MemberId, commit: LogIndex, round: u64, out: &mut Output) {
     if let Some(repair) = common.repair {
         // The heartbeat's commit index relies on acknowledgments of entries that we may have lost.
         // Our log may have older entries at those indexes, and only an append can verify them.
         return answer_repairing(common, from, repair, Need::HardState, out);
     }
+
     // A leader caps `commit` at what we acknowledged (B6). A disk that went back in time can have
     // an older entry at that index, so only an entry of this term is certainly the leader's.
-    let named = EntryId {
+    let commit_entry = EntryId {
         term: common.term(),
         index: commit,
     };
-    committed(common, named);
+    committed(common, commit_entry);
 
     common.send(
         from,
@@ -276,25 +304,29 @@ fn timeout_now(common: &Common, from: MemberId, out: &mut Output) -> Turn {
         common.ignore(from, "timeout-now: not a voter", out);
         return Turn::Stay;
     }
+
     Turn::Campaign { transfer: true }
 }
 
+/// Repeats overdue reads and fetches, and starts a pre-vote when the election timeout passes.
 pub(crate) fn tick(common: &mut Common, out: &mut Output) -> Turn {
     common.age_forwarded(out);
     common.tick_repair(out);
+
     if !common.timer.tick() {
         return Turn::Stay;
     }
     if common.may_campaign() {
-        return Turn::Ask(RoleChange::ElectionTimeout);
+        return Turn::PreVote(RoleChange::ElectionTimeout);
     }
+
     // A member that cannot campaign still forgets a silent leader, and stops sending it requests.
     common.timer.restart();
     common.set_leader(None, out);
     Turn::Stay
 }
 
-pub(crate) fn is_news(common: &Common, meta: &SnapshotMeta) -> bool {
+pub(crate) fn is_snapshot_new(common: &Common, meta: &SnapshotMeta) -> bool {
     let index = meta.last.index;
     let commit = common.commit();
     index > commit || (common.lacks_state() && index == commit)
@@ -317,28 +349,31 @@ pub(crate) fn install(
     meta: &SnapshotMeta,
     out: &mut Output,
 ) -> bool {
-    let news = is_news(common, meta);
-    if news {
-        let before = common.log.membership_index();
+    let is_new = is_snapshot_new(common, meta);
+    if is_new {
+        let old_membership_index = common.log.membership_index();
         let first_cut = common.log.base().index.next();
         if common.log.install(meta) {
             mark!("snapshot: discards a conflicting log");
             out.notices.push(Notice::LogCut { from: first_cut });
         }
         common.restart_after(meta.last.index);
+
+        // A member under repair now has a state machine, and needs only the later entries.
         common.repair = common.repair.map(|repair| Repairing {
             hint: meta.last,
             state_is_lost: false,
             ..repair
         });
+
         out.notices
             .push(Notice::SnapshotInstalled { last: meta.last });
         let index = common.log.membership_index();
-        if index != before {
+        if index != old_membership_index {
             mark!("snapshot: brings a membership");
             out.notices.push(Notice::MembershipChanged {
                 index,
-                rolled_back: index < before,
+                rolled_back: index < old_membership_index,
             });
         }
     } else if let Some(ours) = common.log.term_at(meta.last.index) {
@@ -351,9 +386,10 @@ pub(crate) fn install(
             meta.last.index,
         );
     }
+
     // Even if the snapshot had nothing new, the response tells the leader our progress (D2).
     let last = common.commit();
     let outcome = AppendOutcome::Matched { last };
     answer(common, from, outcome, Need::Log(last), out);
-    news
+    is_new
 }

@@ -51,6 +51,7 @@ impl Leader {
             common.term(),
             common.hard_state,
         );
+
         let last = common.log.last().index;
         let tail_start = common.commit().min(common.log.durable());
         let mut leader = Self {
@@ -64,12 +65,14 @@ impl Leader {
             tail_start,
             tail_bytes: common.log.bytes_between(tail_start, last),
         };
+
         common.set_leader(Some(common.id()), out);
         leader.track_members(common);
         let turn = leader.append(common, [Payload::Empty], out);
         (leader, turn)
     }
 
+    /// Handles a message as the leader.
     pub fn step(&mut self, common: &mut Common, envelope: Envelope, out: &mut Output) -> Turn {
         let Envelope {
             from,
@@ -77,6 +80,7 @@ impl Leader {
             term,
             message,
         } = envelope;
+
         match message {
             Message::PreVote { last } => common.answer_pre_vote(from, term, last, out),
             Message::Vote { last, transfer: _ } => common.answer_vote(from, last, out),
@@ -102,24 +106,34 @@ impl Leader {
             // `Node::step` handles these in every role.
             Message::Fetch { .. } | Message::Fetched { .. } | Message::Offer { .. } => {}
         }
+
         Turn::Stay
     }
 
+    /// Steps down if no quorum is in contact. Otherwise advances the timers and sends heartbeats.
     pub fn tick(&mut self, common: &mut Common, out: &mut Output) -> Turn {
         for peer in self.peers.values_mut() {
             peer.tick(self.round);
         }
-        if !self.hears_a_quorum(common) {
+        if !self.has_quorum_contact(common) {
             return Turn::Follow(RoleChange::QuorumLost);
         }
+
         self.tick_transfer(common, out);
+
+        // If a read round that went to only some peers is still unconfirmed, one of them may be
+        // down. All peers are then asked before the next regular heartbeat is due.
         self.ticks_since_heartbeat += 1;
-        if self.ticks_since_heartbeat >= common.config.heartbeat_ticks || self.awaits_prompt() {
+        if self.ticks_since_heartbeat >= common.config.heartbeat_ticks || self.awaits_prompt_round()
+        {
             self.begin_round(common, out);
         }
+
+        // An outgoing leader may have found no successor yet, or its transfer may have timed out.
         self.leave_joint(common, out)
     }
 
+    /// Appends all of `commands` or none, and returns the ID of the first entry.
     pub fn propose(
         &mut self,
         common: &mut Common,
@@ -135,6 +149,7 @@ impl Leader {
             mark!("proposal: refused by a removed leader");
             return Err(ProposeError::SteppingDown);
         }
+
         let bytes: usize = commands.iter().map(|command| command.len()).sum();
         let tail = self.tail_bytes.saturating_add(bytes);
         // Accept a proposal larger than `uncommitted_bytes_max` if nothing else is pending.
@@ -142,6 +157,7 @@ impl Leader {
             mark!("proposal: too much is uncommitted");
             return Err(ProposeError::TooMuchUncommitted);
         }
+
         let first = EntryId {
             term: common.term(),
             index: common.log.last().index.next(),
@@ -162,6 +178,7 @@ impl Leader {
             "a follower of {:?} appends",
             common.leader()
         );
+
         for payload in payloads {
             let id = EntryId {
                 term: common.term(),
@@ -171,6 +188,7 @@ impl Leader {
             self.tail_bytes = self.tail_bytes.saturating_add(entry.payload_bytes());
             common.log.push(entry);
         }
+
         self.replicate_to_all(common, out);
         // Our own copy does not count until it is durable, but a new membership may have changed
         // the quorum.
@@ -180,18 +198,23 @@ impl Leader {
     /// Commits the entries that a quorum has, then resumes the work that was waiting for a commit.
     pub fn advance(&mut self, common: &mut Common, out: &mut Output) -> Turn {
         let raised = self.raise_commit(common);
+        // A completed local write can shrink the tail even if it commits nothing.
         self.shrink_tail(common);
         if !raised {
             return Turn::Stay;
         }
+
+        // The membership comes last, because it may end our leadership.
         self.replicate_to_all(common, out);
         self.begin_waiting_reads(common, out);
         self.membership_committed(common, out)
     }
 
+    /// Commits up to the last entry that is durable on a quorum. Returns whether the index rose.
     fn raise_commit(&self, common: &mut Common) -> bool {
         let held = |id| self.held_by(common, id).0;
         let index = LogIndex(quorum::reached(common.log.membership(), held));
+
         // Commit only entries of our own term (Raft §5.4.2). A later leader can overwrite an entry
         // of an older term even if a majority has it (figure 8, B1).
         if index <= common.commit() || index < self.term_start {
@@ -201,6 +224,7 @@ impl Leader {
             );
             return false;
         }
+
         assert!(
             common.log.term_at(index) == Some(common.term()),
             "committed {index} by counting, but it is of term {:?}",
@@ -214,6 +238,7 @@ impl Leader {
         true
     }
 
+    /// Returns the last index of our log that is known to be durable on member `id`.
     pub fn held_by(&self, common: &Common, id: MemberId) -> LogIndex {
         if id == common.id() {
             // The leader's own entries count toward a quorum only once they are durable (B11).
@@ -223,6 +248,7 @@ impl Leader {
         }
     }
 
+    /// Returns whether an entry of our term is committed, so that our commit index is up to date.
     pub fn knows_commit(&self, common: &Common) -> bool {
         common.commit() >= self.term_start
     }
@@ -231,12 +257,13 @@ impl Leader {
         if id == common.id() {
             return Contact::Answers;
         }
-        let peer = self.peers.get(&id);
-        peer.map_or(Contact::Silent, |peer| peer.contact(&common.config))
+        self.peers
+            .get(&id)
+            .map_or(Contact::Silent, |peer| peer.contact(&common.config))
     }
 
     /// Returns whether a quorum is in contact. A peer that has had no time to respond counts too.
-    fn hears_a_quorum(&self, common: &Common) -> bool {
+    fn has_quorum_contact(&self, common: &Common) -> bool {
         quorum::agrees(common.log.membership(), |id| {
             let supports = self.peers.get(&id).is_some_and(|it| it.support_ticks > 0);
             supports || self.contact(common, id) != Contact::Silent
@@ -251,25 +278,30 @@ impl Leader {
         round: u64,
         out: &mut Output,
     ) {
-        let this_round = self.round;
+        let latest_round = self.round;
+        // The first voters to respond to a full round become the recipients of read rounds.
         let is_prompt = round == self.round_for_all
             && common.log.membership().is_voter(from)
-            && !self.prompt_are_a_quorum(common);
+            && !self.prompt_peers_form_quorum(common);
+
         let Some(peer) = self.peers.get_mut(&from) else {
             mark!("change: a removed member answers");
             common.ignore(from, "heartbeat answer: not a member", out);
             return;
         };
-        if round > this_round {
+        if round > latest_round {
             common.ignore(from, "heartbeat answer: of no round of ours", out);
             return;
         }
+
         peer.answers();
         peer.round = peer.round.max(round);
         peer.is_prompt |= is_prompt;
+        // A voter under repair responds with round 0, so that we do not step down without it.
         if round == 0 {
             peer.support_ticks = common.config.election_ticks;
         }
+
         if peer.has_lost_append(round) {
             self.replicate_or_ask(common, from, out);
         }
@@ -284,17 +316,23 @@ impl Leader {
         for peer in self.peers.values_mut() {
             peer.is_prompt = false;
         }
-        self.ask(common, |_| true, out);
+        self.send_heartbeats(common, |_| true, out);
     }
 
     /// Starts a heartbeat round for reads, sent only to the quorum that last responded fastest.
-    pub fn ask_prompt(&mut self, common: &mut Common, out: &mut Output) {
-        self.ask(common, |peer| peer.is_prompt, out);
+    pub fn begin_prompt_round(&mut self, common: &mut Common, out: &mut Output) {
+        self.send_heartbeats(common, |peer| peer.is_prompt, out);
     }
 
-    fn ask(&mut self, common: &mut Common, is_asked: fn(&Progress) -> bool, out: &mut Output) {
+    /// Starts the next round with the selected peers, and assigns the waiting reads to it.
+    fn send_heartbeats(
+        &mut self,
+        common: &mut Common,
+        is_recipient: fn(&Progress) -> bool,
+        out: &mut Output,
+    ) {
         self.round += 1;
-        for (id, peer) in self.peers.iter().filter(|(_, peer)| is_asked(peer)) {
+        for (id, peer) in self.peers.iter().filter(|(_, peer)| is_recipient(peer)) {
             // Cap the commit index at the last entry that the peer is known to hold (B6).
             let commit = common.commit().min(peer.matched);
             let message = Message::Heartbeat {
@@ -303,11 +341,13 @@ impl Leader {
             };
             common.send(*id, message, Need::Nothing, out);
         }
+
         self.assign_waiting_reads(common);
         // If we are the only voter, the round is already confirmed.
         self.confirm_reads(common, out);
     }
 
+    /// Makes `peers` match the current membership.
     pub fn track_members(&mut self, common: &Common) {
         let membership = common.log.membership();
         self.peers.retain(|id, _| membership.contains(*id));
@@ -328,6 +368,7 @@ impl Leader {
         self.tail_start = start;
     }
 
+    /// Returns the progress of every member, including this leader, ordered by ID.
     pub fn peer_status(&self, common: &Common) -> Vec<PeerStatus> {
         let own = PeerStatus {
             id: common.id(),
@@ -337,6 +378,7 @@ impl Leader {
             snapshotting: false,
             repairing: false,
         };
+
         let mut rows: Vec<_> = self
             .peers
             .iter()

@@ -106,6 +106,7 @@ impl Log {
         let membership = Arc::new(snapshot.membership.clone());
         log.memberships
             .push((snapshot.membership_index, membership));
+
         for entry in entries {
             log.push(entry);
         }
@@ -147,7 +148,7 @@ impl Log {
         // Terms never decrease along the log, so the entries within both limits form a prefix.
         let prefix = self
             .entries
-            .partition_point(|e| e.id.index <= limit && e.id.term <= term);
+            .partition_point(|entry| entry.id.index <= limit && entry.id.term <= term);
         prefix
             .checked_sub(1)
             .map_or(self.base, |at| self.entries[at].id)
@@ -159,12 +160,13 @@ impl Log {
         let Some(start) = self.offset(from) else {
             return Vec::new();
         };
+
         let mut bytes = 0usize;
         let mut count = 0usize;
         for entry in self
             .entries
             .range(start..)
-            .take_while(|e| e.id.index <= limit)
+            .take_while(|entry| entry.id.index <= limit)
         {
             let size = entry.payload_bytes();
             if count > 0 && bytes.saturating_add(size) > bytes_max {
@@ -173,6 +175,7 @@ impl Log {
             bytes = bytes.saturating_add(size);
             count += 1;
         }
+
         self.entries.range(start..start + count).cloned().collect()
     }
 
@@ -184,6 +187,7 @@ impl Log {
             base <= after && after <= up_to && up_to <= last,
             "entries {after}..={up_to} are not in the log, which holds {base}..={last}"
         );
+
         let start = usize::try_from(after.0 - base.0).expect("the log fits in memory");
         let end = usize::try_from(up_to.0 - base.0).expect("the log fits in memory");
         self.entries.range(start..end)
@@ -222,6 +226,7 @@ impl Log {
             .map(|(at, membership)| (&**membership, *at))
     }
 
+    /// Appends an entry in memory. A membership in it takes effect immediately.
     pub fn push(&mut self, entry: Entry) {
         let last = self.last();
         assert!(
@@ -229,6 +234,7 @@ impl Log {
             "entry {} cannot follow {last}",
             entry.id
         );
+
         if let Payload::Membership { membership, .. } = &entry.payload {
             assert!(
                 membership.is_consistent(),
@@ -248,11 +254,14 @@ impl Log {
             from > base,
             "cannot cut the log at {from}: it begins after {base}"
         );
+
         let keep = self.offset(from).unwrap_or(self.entries.len());
         self.entries.truncate(keep);
         while self.memberships.len() > 1 && self.membership_index() >= from {
             self.memberships.pop();
         }
+
+        // The disk may still have the old entries, so their replacements need a new write.
         self.forget_writes_after(from.previous());
         self.unsaved = self.unsaved.min(from);
     }
@@ -263,6 +272,7 @@ impl Log {
             self.unloaded.clear();
             self.advance_base(up_to);
         } else if let Some(term) = self.kept_term_at(up_to) {
+            // Only entries on disk are affected. `up_to` becomes the entry before the oldest one.
             self.unloaded.retain(|first| first.index > up_to);
             self.unloaded.insert(0, EntryId { term, index: up_to });
         }
@@ -270,13 +280,17 @@ impl Log {
 
     /// Drops the entries up to `up_to` from memory, and remembers their terms.
     pub fn unload(&mut self, up_to: LogIndex) {
-        let dropped = self.entries.iter().map(|entry| entry.id);
-        let dropped = dropped.take_while(|id| id.index <= up_to);
+        let dropped = self
+            .entries
+            .iter()
+            .map(|entry| entry.id)
+            .take_while(|id| id.index <= up_to);
         for id in core::iter::once(self.base).chain(dropped) {
             if self.unloaded.last().is_none_or(|last| last.term != id.term) {
                 self.unloaded.push(id);
             }
         }
+
         self.advance_base(up_to);
     }
 
@@ -297,6 +311,7 @@ impl Log {
     /// Like [`Log::newest_before`], but also searches the entries that are only on disk.
     pub fn newest_kept_before(&self, limit: LogIndex, term: Term) -> LogIndex {
         let in_memory = self.newest_before(limit, term).index;
+        // If a later term starts on disk, the match lies before the first entry of that term.
         let too_new = self.unloaded.iter().find(|first| first.term > term);
         let on_disk = too_new.map_or(in_memory, |first| first.index.previous());
         on_disk.min(limit).max(self.first_kept())
@@ -318,6 +333,7 @@ impl Log {
             "cannot trim to {up_to}: durable only to {}",
             self.durable
         );
+
         let dropped = usize::try_from(up_to.0 - self.base.index.0).expect("fits in memory");
         self.entries.drain(..dropped);
         assert!(
@@ -326,13 +342,15 @@ impl Log {
             self.base
         );
         self.base = EntryId { term, index: up_to };
-        let older = self
+
+        // The last of the memberships up to the base is still in effect there, so it stays.
+        let up_to_base = self
             .memberships
             .iter()
             .take_while(|(at, _)| *at <= up_to)
             .count();
-        assert!(older > 0, "no membership is known at {up_to}");
-        self.memberships.drain(..older - 1);
+        assert!(up_to_base > 0, "no membership is known at {up_to}");
+        self.memberships.drain(..up_to_base - 1);
     }
 
     /// Replaces everything up to `meta.last` with a snapshot that is already durable. Later entries
@@ -341,7 +359,8 @@ impl Log {
     pub fn install(&mut self, meta: &SnapshotMeta) -> bool {
         let membership = Arc::new(meta.membership.clone());
         let agrees = self.contains(meta.last);
-        let cut = !agrees && self.last().index >= meta.last.index;
+        let discards_entries = !agrees && self.last().index >= meta.last.index;
+
         if agrees {
             mark!(
                 "snapshot: keeps a matching suffix",
@@ -358,13 +377,16 @@ impl Log {
             self.durable = meta.last.index;
             self.unsaved = meta.last.index.next();
         }
+
         self.base = meta.last;
         self.unloaded.clear();
         self.memberships
             .insert(0, (meta.membership_index, membership));
+
+        // The snapshot is durable, so the entries that it covers need no write.
         self.durable = self.durable.max(meta.last.index);
         self.unsaved = self.unsaved.max(meta.last.index.next());
-        cut
+        discards_entries
     }
 
     pub fn bytes_between(&self, after: LogIndex, up_to: LogIndex) -> usize {
@@ -408,6 +430,7 @@ impl Log {
         if self.unsaved > last && hard_state.is_none() {
             return None;
         }
+
         let entries: Vec<Entry> = self
             .between(self.unsaved.previous(), last)
             .cloned()
@@ -418,6 +441,7 @@ impl Log {
         if hard_state.is_some() {
             self.last_hard_state_write = Some(id);
         }
+
         self.in_flight.push_back(InFlight {
             id,
             complete: false,
@@ -437,6 +461,8 @@ impl Log {
         if let Some(write) = self.in_flight.iter_mut().find(|write| write.id == id) {
             write.complete = true;
         }
+
+        // Retire the completed writes up to the first one that is still in flight.
         let mut hard_state = None;
         while self.in_flight.front().is_some_and(|write| write.complete) {
             let Some(write) = self.in_flight.pop_front() else {
@@ -445,6 +471,7 @@ impl Log {
             self.durable = self.durable.max(write.up_to);
             hard_state = write.hard_state.or(hard_state);
         }
+
         mark!(
             "write: completes out of order",
             self.in_flight.iter().any(|write| write.complete)

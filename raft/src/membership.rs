@@ -90,13 +90,13 @@ impl Membership {
     /// No member has ID 0 or conflicting roles, a non-empty membership has incoming voters, and
     /// only a joint membership has `learners_next` or a `leave_context`.
     pub fn is_consistent(&self) -> bool {
-        let roles_apart = self.learners.iter().all(|id| !self.is_voter(*id))
+        let has_valid_roles = self.learners.iter().all(|id| !self.is_voter(*id))
             && self.learners_next.is_disjoint(&self.voters)
             && self.learners_next.is_subset(&self.outgoing);
-        let nobody_is_zero = !self.contains(MemberId(0));
+        let has_no_zero_id = !self.contains(MemberId(0));
         let has_voters = !self.voters.is_empty() || self.is_empty();
-        let nothing_waits = self.is_joint() || self.leave_context.is_empty();
-        roles_apart && nobody_is_zero && has_voters && nothing_waits
+        let has_no_stray_context = self.is_joint() || self.leave_context.is_empty();
+        has_valid_roles && has_no_zero_id && has_voters && has_no_stray_context
     }
 
     /// Returns the membership that results from applying all `changes`. It is joint if more than
@@ -106,15 +106,19 @@ impl Membership {
             !self.is_joint(),
             "a change was begun on a joint membership: {self:?}"
         );
-        let (voters, learners) = self.targets(changes)?;
-        let simple = self.voters.symmetric_difference(&voters).count() <= 1;
-        let next = if simple {
+
+        let (voters, learners) = self.voters_and_learners_after(changes)?;
+
+        // If at most one voter differs, every old majority overlaps every new one (thesis §4.1).
+        let is_simple = self.voters.symmetric_difference(&voters).count() <= 1;
+        let next = if is_simple {
             Self {
                 voters,
                 learners,
                 ..Self::default()
             }
         } else {
+            // A demoted voter still votes in the outgoing set, so it becomes a learner only later.
             let (learners_next, learners) = learners
                 .into_iter()
                 .partition(|id| self.voters.contains(id));
@@ -126,6 +130,7 @@ impl Membership {
                 leave_context: Arc::clone(context),
             }
         };
+
         assert!(
             next.is_consistent(),
             "{changes:?} made of {self:?} the impossible {next:?}"
@@ -147,7 +152,8 @@ impl Membership {
         }
     }
 
-    fn targets(
+    /// Applies `changes` to the two sets. Each must change something, and name a different member.
+    fn voters_and_learners_after(
         &self,
         changes: &[Change],
     ) -> Result<(BTreeSet<MemberId>, BTreeSet<MemberId>), InvalidChange> {
@@ -162,6 +168,7 @@ impl Membership {
             if !named.insert(id) {
                 return Err(InvalidChange::NamedTwice(id));
             }
+
             match change {
                 Change::AddVoter(_) => {
                     if !voters.insert(id) {
@@ -182,6 +189,7 @@ impl Membership {
                 }
             }
         }
+
         if named.is_empty() {
             return Err(InvalidChange::Nothing);
         }

@@ -213,7 +213,7 @@ impl Message {
     }
 
     /// Returns whether only the leader of a term sends this kind of message.
-    pub(crate) const fn is_a_leaders(&self) -> bool {
+    pub(crate) const fn is_from_leader(&self) -> bool {
         matches!(
             self,
             Self::Append { .. }

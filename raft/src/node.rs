@@ -39,7 +39,7 @@ pub(crate) enum Role {
 #[must_use]
 pub(crate) enum Turn {
     Stay,
-    Ask(RoleChange),
+    PreVote(RoleChange),
     /// Start an election, after a successful pre-vote or for a leadership transfer.
     Campaign {
         transfer: bool,
@@ -69,7 +69,7 @@ impl Node {
             Role::Follower => follower::tick(&mut self.common, out),
             Role::PreCandidate(_) | Role::Candidate(_) => {
                 if self.common.timer.tick() {
-                    Turn::Ask(RoleChange::ElectionTimeout)
+                    Turn::PreVote(RoleChange::ElectionTimeout)
                 } else {
                     Turn::Stay
                 }
@@ -91,10 +91,14 @@ impl Node {
             );
             return;
         }
+
+        // Messages that only copy entries are valid in any term, so they bypass `accept_term`. A
+        // higher term in one of them must still be adopted.
         let from = envelope.from;
         if envelope.message.is_leaderless() && envelope.term > self.common.term() {
             self.adopt_term(envelope.term, out);
         }
+
         let turn = if let Message::Fetch { first, last } = envelope.message {
             self.common.answer_fetch(from, first, last, out);
             Turn::Stay
@@ -102,18 +106,19 @@ impl Node {
             self.common.fetched(from, last, remnants, out);
             Turn::Stay
         } else if let Message::Offer { prev, entries, end } = envelope.message {
-            self.take_offer(prev, entries, end, out)
+            self.handle_offer(prev, entries, end, out)
         } else if self.accept_term(&envelope, out) {
             let common = &mut self.common;
             match &mut self.role {
                 Role::Follower => follower::step(common, envelope, out),
-                Role::PreCandidate(campaign) => campaign.step_pre(common, envelope, out),
-                Role::Candidate(campaign) => campaign.step(common, envelope, out),
+                Role::PreCandidate(campaign) => campaign.step_pre_vote(common, envelope, out),
+                Role::Candidate(campaign) => campaign.step_election(common, envelope, out),
                 Role::Leader(leader) => leader.step(common, envelope, out),
             }
         } else {
             Turn::Stay
         };
+
         self.finish(turn, out);
     }
 
@@ -177,8 +182,9 @@ impl Node {
         let Role::Leader(leader) = &self.role else {
             return Err(ChangeError::NotLeader(self.common.leader()));
         };
-        let next = leader.check_change(&self.common, changes, expected, &Arc::default());
-        next.map(drop)
+        leader
+            .check_change(&self.common, changes, expected, &Arc::default())
+            .map(drop)
     }
 
     /// Requests the read index (*floor*) of a linearizable read (thesis §6.4). A leader confirms it
@@ -202,6 +208,7 @@ impl Node {
                 return Err(ReadError::NoLeader);
             }
         }
+
         self.finish(Turn::Stay, out);
         Ok(())
     }
@@ -246,7 +253,7 @@ impl Node {
             Role::Leader(_) => Turn::Stay,
             Role::Follower | Role::PreCandidate(_) | Role::Candidate(_) => {
                 if self.common.may_campaign() {
-                    Turn::Ask(RoleChange::CampaignRequested)
+                    Turn::PreVote(RoleChange::CampaignRequested)
                 } else {
                     self.common.ignore(me, "campaign: not a voter", out);
                     Turn::Stay
@@ -283,12 +290,14 @@ impl Node {
         if let Some(hard_state) = completed.hard_state {
             self.common.note_durable_hard_state(hard_state);
         }
+
+        // A candidate's own vote and a leader's own entries count only once they are durable.
         let common = &mut self.common;
         let turn = match &mut self.role {
             Role::Follower | Role::PreCandidate(_) => Turn::Stay,
             Role::Candidate(campaign) => {
                 campaign.persisted(common);
-                campaign.decide_candidate(common)
+                campaign.decide_election(common)
             }
             Role::Leader(leader) => leader.advance(common, out),
         };
@@ -346,6 +355,7 @@ impl Node {
     /// in memory, so the caller must turn this off when too many are not durable (F16).
     pub fn set_receipts(&mut self, is_on: bool, out: &mut Output) {
         let is_on = is_on && matches!(self.role, Role::Follower) && !self.is_repairing();
+        // When receipts are turned on, report the entries that are already waiting for the disk.
         if !core::mem::replace(&mut self.common.sends_receipts, is_on) {
             follower::send_receipt(&self.common, out);
         }
@@ -359,17 +369,16 @@ impl Node {
         term: Term,
         meta: &SnapshotMeta,
     ) -> Option<&'static str> {
-        let refused = self.refuses_sender(from, term, meta);
-        refused.or_else(|| {
-            let is_news = self.is_snapshot_news(meta);
-            (!is_news).then_some("snapshot: nothing in it is new")
+        self.refuses_sender(from, term, meta).or_else(|| {
+            let is_new = self.is_snapshot_news(meta);
+            (!is_new).then_some("snapshot: nothing in it is new")
         })
     }
 
     /// Returns whether a snapshot ends after the local commit index. If the state machine is lost,
     /// one that ends at the commit index also counts.
     pub fn is_snapshot_news(&self, meta: &SnapshotMeta) -> bool {
-        follower::is_news(&self.common, meta)
+        follower::is_snapshot_new(&self.common, meta)
     }
 
     /// Returns the reason to reject a snapshot that is unusable or not from our current leader.
@@ -414,10 +423,12 @@ impl Node {
             self.common.ignore(from, what, out);
             return InstallOutcome::Ignored;
         }
+
         self.follow_leader(from, out);
-        let news = follower::install(&mut self.common, from, &meta, out);
+        let is_installed = follower::install(&mut self.common, from, &meta, out);
         self.finish(Turn::Stay, out);
-        if news {
+
+        if is_installed {
             InstallOutcome::Installed
         } else {
             InstallOutcome::Ignored

@@ -20,24 +20,38 @@ use alloc::vec::Vec;
 const OFFER_ENTRIES_MAX: usize = 4096;
 
 impl Common {
-    /// Sends the entries after the last one that a log which ends at `theirs` can have.
+    /// Sends a pre-candidate whose log ends at `theirs` the entries that it lacks, so that it can
+    /// win in place of this member, which cannot campaign. They may include salvaged entries.
     pub fn offer(&self, candidate: MemberId, theirs: EntryId, out: &mut Output) {
         let Some(Suffix { mut prev, entries }) = self.known_suffix() else {
             return;
         };
+
+        // The candidate accepts the entries only if `end` is newer than its own last entry.
         let end = entries.last().map_or(prev, |entry| entry.id);
-        let shared = entries.partition_point(|entry| {
+
+        // Skip the entries that the candidate may have already.
+        let shared_count = entries.partition_point(|entry| {
             entry.id.index <= theirs.index && entry.id.term <= theirs.term
         });
-        prev = entries[..shared].last().map_or(prev, |entry| entry.id);
+        prev = entries[..shared_count]
+            .last()
+            .map_or(prev, |entry| entry.id);
+
+        // The entry that crosses the size limit is included, so even a large one is sent.
         let mut bytes = 0;
         let fits = |entry: &Entry| {
             let has_room = bytes < self.config.append_bytes_max;
             bytes += entry.payload_bytes();
             has_room
         };
-        let entries = entries.into_iter().skip(shared).take(OFFER_ENTRIES_MAX);
-        let entries = entries.take_while(fits).collect();
+        let entries = entries
+            .into_iter()
+            .skip(shared_count)
+            .take(OFFER_ENTRIES_MAX)
+            .take_while(fits)
+            .collect();
+
         self.send(
             candidate,
             Message::Offer { prev, entries, end },
@@ -52,6 +66,8 @@ impl Common {
         if !self.log.contains(salvaged.prev) {
             return Some(salvaged);
         }
+
+        // The salvaged entries connect to the log, so put its entries in front of them.
         let prev = self.log.base();
         let intact = self.log.between(prev.index, salvaged.prev.index).cloned();
         let entries = intact.chain(salvaged.entries).collect();
@@ -60,7 +76,9 @@ impl Common {
 }
 
 impl Node {
-    pub(crate) fn take_offer(
+    /// Stores offered entries if this member has no leader, can campaign, and has an older log than
+    /// the one that they are from.
+    pub(crate) fn handle_offer(
         &mut self,
         prev: EntryId,
         entries: Vec<Entry>,
@@ -69,36 +87,42 @@ impl Node {
     ) -> Turn {
         let common = &mut self.common;
         // A candidate has already named its last entry, and counts votes in its membership.
-        let is_idle = matches!(self.role, Role::Follower | Role::PreCandidate(_));
-        let is_wanted = is_idle && common.leader().is_none() && common.may_campaign();
+        let is_eligible_role = matches!(self.role, Role::Follower | Role::PreCandidate(_));
+        let is_wanted = is_eligible_role && common.leader().is_none() && common.may_campaign();
+
         // Only a leader can tell when it is safe to take this member's vote away (C6).
-        let demotes = entries
+        let demotes_us = entries
             .iter()
-            .filter(|it| !common.log.contains(it.id))
+            .filter(|entry| !common.log.contains(entry.id))
             .any(|entry| match &entry.payload {
                 Payload::Membership { membership, .. } => !membership.is_voter(common.id()),
                 Payload::Empty | Payload::Command(_) => false,
             });
+
         let is_newer = end > common.log.last() && end.term <= common.term();
-        let first = first_new(common, prev, &entries).filter(|_| is_wanted && is_newer && !demotes);
+        let first = first_new_index(common, prev, &entries)
+            .filter(|_| is_wanted && is_newer && !demotes_us);
         let Some(first) = first else {
             return Turn::Stay;
         };
+
         mark!("election: a voter passes its entries to the candidate");
         if first <= common.log.last().index && end.term < common.term() {
             // A leader of the current term may believe that this member has the replaced entries.
             common.adopt_term(Term(common.term().0 + 1));
         }
         follower::store(common, entries, out);
+
+        // End any pre-vote, because its requests named the previous end of our log.
         Turn::Follow(RoleChange::Lost)
     }
 }
 
 /// Returns the index of the first entry that the log lacks, if the entries can be stored.
-fn first_new(common: &Common, prev: EntryId, entries: &[Entry]) -> Option<LogIndex> {
+fn first_new_index(common: &Common, prev: EntryId, entries: &[Entry]) -> Option<LogIndex> {
     let first = entries
         .iter()
-        .find(|it| !common.log.contains(it.id))?
+        .find(|entry| !common.log.contains(entry.id))?
         .id
         .index;
     let fits = follower::is_well_formed(prev, entries, common.term()) && common.log.contains(prev);

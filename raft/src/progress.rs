@@ -99,9 +99,11 @@ impl Progress {
         }
     }
 
+    /// Advances the peer's timers. `round` is the leader's latest heartbeat round.
     pub fn tick(&mut self, round: u64) {
         self.silent_ticks = self.silent_ticks.saturating_add(1);
         self.support_ticks = self.support_ticks.saturating_sub(1);
+
         match self.patience_ticks.checked_sub(1) {
             Some(left) => self.patience_ticks = left,
             None => _ = self.round_after_append.get_or_insert(round),
@@ -140,6 +142,7 @@ impl Progress {
         self.round_after_append.is_some_and(|after| round > after)
     }
 
+    /// Returns whether another append can be sent to the peer now.
     pub fn has_room(&self, config: &Config) -> bool {
         match self.flow {
             _ if self.is_loading => false,
@@ -164,7 +167,7 @@ impl Progress {
     }
 
     /// Records that an append was sent, with or without entries, and that a response is expected.
-    pub fn asked(&mut self) {
+    pub fn expect_response(&mut self) {
         self.round_after_append = None;
     }
 
@@ -176,6 +179,8 @@ impl Progress {
         self.probe_repeats = self.probe_repeats.saturating_add(1);
     }
 
+    /// Records an append that ends at `last`. While probing, `next` does not advance, because the
+    /// peer may reject the probe.
     pub fn sent(&mut self, last: LogIndex, bytes: usize) {
         match &mut self.flow {
             Flow::Probe { waiting } => {
@@ -199,9 +204,10 @@ impl Progress {
     /// Records that the peer has our log up to `last`, and returns whether `matched` advanced.
     /// `first_kept` is the lowest index that an append can use as its `prev`.
     pub fn matched_to(&mut self, last: LogIndex, first_kept: LogIndex) -> bool {
-        let news = last > self.matched;
+        let has_advanced = last > self.matched;
         self.matched = self.matched.max(last);
         self.next = self.next.max(self.matched.next());
+
         match self.flow {
             Flow::Probe { .. } if last >= self.matched.max(self.probe_answer) => self.replicate(),
             // Resume once our log has the entries that the peer needs, whatever its snapshot (B9).
@@ -209,7 +215,7 @@ impl Progress {
             Flow::Probe { .. } | Flow::Snapshot => {}
             Flow::Replicate => self.open_window(last),
         }
-        news
+        has_advanced
     }
 
     /// Records that the peer has our log up to `last` in memory, without advancing `matched`.
@@ -236,15 +242,21 @@ impl Progress {
     }
 
     /// Handles the rejection of the append whose `prev` had index `refused`. The logs may match at
-    /// `agree`. Returns `false` if the rejection is stale.
-    pub fn refused(&mut self, refused: LogIndex, agree: LogIndex, first_kept: LogIndex) -> bool {
+    /// `possible_match`. Returns `false` if the rejection is stale.
+    pub fn refused(
+        &mut self,
+        refused: LogIndex,
+        possible_match: LogIndex,
+        first_kept: LogIndex,
+    ) -> bool {
         let stale = match self.flow {
             // While probing, only a rejection of the entry before `next` answers our probe.
             Flow::Probe { .. } => refused != self.next.previous() || refused <= self.matched,
             // If a repeated append is lost too, the peer rejects a question about the last one.
             Flow::Replicate => {
-                let is_old = refused <= self.abandoned && refused != self.question(first_kept);
-                refused <= self.matched || is_old
+                let is_abandoned =
+                    refused <= self.abandoned && refused != self.question(first_kept);
+                refused <= self.matched || is_abandoned
             }
             Flow::Snapshot => true,
         };
@@ -252,23 +264,30 @@ impl Progress {
             mark!("append: a stale refusal");
             return false;
         }
+
         // Never increase `next`: this rejection may be older than one that already lowered it.
-        let back = agree.next().min(refused).min(self.next);
-        let next = back.max(self.matched.next());
+        let rewound = possible_match.next().min(refused).min(self.next);
+        let next = rewound.max(self.matched.next());
         self.probe(next, false);
         true
     }
 
     /// Records that the peer has lost entries and that its log may match ours before `next`. Its
     /// earlier acknowledgments no longer count. Returns whether entries can be sent to it.
-    pub fn repairs_from(&mut self, next: LogIndex, first_kept: LogIndex, snapshot: bool) -> bool {
+    pub fn repairs_from(
+        &mut self,
+        next: LogIndex,
+        first_kept: LogIndex,
+        needs_snapshot: bool,
+    ) -> bool {
         self.repairing = true;
         self.matched = LogIndex(0);
+
         let under_way = match self.flow {
             // Keep waiting for the snapshot if the peer still needs one.
-            Flow::Snapshot => snapshot || next.previous() < first_kept,
+            Flow::Snapshot => needs_snapshot || next.previous() < first_kept,
             // The same match hint may answer an older heartbeat, so keep waiting for our probe.
-            Flow::Probe { waiting } => waiting && next == self.next && !snapshot,
+            Flow::Probe { waiting } => waiting && next == self.next && !needs_snapshot,
             Flow::Replicate => false,
         };
         if !under_way {
@@ -277,10 +296,13 @@ impl Progress {
         !under_way
     }
 
+    /// Gives up the appends in flight, and searches for a match before `next`. With `waiting`, no
+    /// probe is sent until the peer responds.
     pub fn probe(&mut self, next: LogIndex, waiting: bool) {
         if self.flow == Flow::Replicate {
             self.abandoned = self.abandoned.max(self.next.previous());
         }
+
         self.next = next;
         self.flow = Flow::Probe { waiting };
         self.probe_answer = next.previous();

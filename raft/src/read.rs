@@ -60,6 +60,8 @@ impl Leader {
         Ok(())
     }
 
+    /// Handles a follower's read. Its request confirms our term, so no heartbeat round is needed if
+    /// the two of us form a quorum.
     pub fn remote_read(
         &mut self,
         common: &mut Common,
@@ -99,23 +101,23 @@ impl Leader {
     pub fn begin_waiting_reads(&mut self, common: &mut Common, out: &mut Output) {
         let may_begin = self.knows_commit(common) && self.reads.confirming.is_empty();
         if may_begin && !self.reads.waiting.is_empty() {
-            if self.prompt_are_a_quorum(common) {
+            if self.prompt_peers_form_quorum(common) {
                 mark!("read: asks only a quorum");
-                self.ask_prompt(common, out);
+                self.begin_prompt_round(common, out);
             } else {
                 self.begin_round(common, out);
             }
         }
     }
 
-    pub fn prompt_are_a_quorum(&self, common: &Common) -> bool {
+    pub fn prompt_peers_form_quorum(&self, common: &Common) -> bool {
         quorum::agrees(common.log.membership(), |id| {
             id == common.id() || self.peers.get(&id).is_some_and(|peer| peer.is_prompt)
         })
     }
 
     /// Returns whether reads are waiting for a round that was sent to only some of the peers.
-    pub fn awaits_prompt(&self) -> bool {
+    pub fn awaits_prompt_round(&self) -> bool {
         let oldest = self.reads.confirming.front();
         oldest.is_some_and(|it| it.round > self.round_for_all)
     }
@@ -129,6 +131,7 @@ impl Leader {
             );
             return;
         }
+
         let round = self.round;
         let floor = common.commit();
         let waiting = self.reads.waiting.drain(..);
@@ -142,17 +145,20 @@ impl Leader {
         if self.reads.confirming.is_empty() {
             return;
         }
+
         let confirmed = quorum::reached(common.log.membership(), |id| {
             if id == common.id() {
                 self.round
             } else {
-                self.peers.get(&id).map_or(0, |p| p.round)
+                self.peers.get(&id).map_or(0, |peer| peer.round)
             }
         });
+
         while let Some(Confirming { read, round, floor }) = self.reads.confirming.front().copied() {
             if round > confirmed {
                 return;
             }
+
             assert!(
                 floor <= common.commit(),
                 "floor {floor} > commit {}",
@@ -165,6 +171,8 @@ impl Leader {
             self.reads.confirming.pop_front();
             answer(common, read, Some(floor), out);
         }
+
+        // No read is being confirmed any longer, so those that have queued up can start a round.
         self.begin_waiting_reads(common, out);
     }
 

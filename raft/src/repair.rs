@@ -83,6 +83,8 @@ impl Node {
             "member {} has no state machine yet",
             self.common.id()
         );
+
+        // The leader has counted none of our entries during the repair. Let it start now.
         self.common.repair = None;
         self.common.fetching = Fetching::default();
         if let Some(leader) = self.common.leader() {
@@ -103,10 +105,12 @@ impl Common {
         self.repair.filter(|repair| repair.restored.is_none())?.end
     }
 
+    /// Tries to restore the log once per half election timeout, and fetches what is still missing.
     pub fn tick_repair(&mut self, out: &mut Output) {
         if self.end_to_restore().is_none() {
             return;
         }
+
         if self.fetching.wait_ticks == 0 {
             self.fetching.wait_ticks = self.config.election_ticks / 2;
             if let Some(missing) = self.restore(out) {
@@ -129,6 +133,7 @@ impl Common {
         } else if prev.index > self.commit() {
             return Some(prev);
         }
+
         // In the remaining case, committed entries have replaced or overtaken the lost ones.
         self.repair.as_mut()?.restored = Some(end.index);
         None
@@ -137,18 +142,23 @@ impl Common {
     /// Asks all peers for `entry`, and for the lost entries just before it. A leader sends them
     /// without being asked.
     fn fetch(&mut self, entry: EntryId, out: &mut Output) {
+        // Keep the peers that are known to lack the entry, unless a different one is missing now.
         let missing = &mut self.fetching.missing;
         missing.take_if(|missing| missing.entry != entry);
         missing.get_or_insert(Missing {
             entry,
             lacking: BTreeSet::new(),
         });
+
         if self.leader().is_some() {
             return;
         }
+
+        // Request the range back to the nearest remnant with a payload, or else to the commit
+        // index.
         let last = entry.index;
-        let mut earlier = self.fetching.salvage.at(LogIndex(0)..=last.previous());
-        let intact = earlier.rfind(|remnant| remnant.payload.is_some());
+        let mut earlier_remnants = self.fetching.salvage.at(LogIndex(0)..=last.previous());
+        let intact = earlier_remnants.rfind(|remnant| remnant.payload.is_some());
         let first = intact.map_or(self.commit(), |remnant| remnant.id.index);
 
         let mut peers = self.fetching.connected.clone();
@@ -175,6 +185,7 @@ impl Common {
                 remnants.push(remnant);
             }
         }
+
         self.send(to, Message::Fetched { last, remnants }, Need::Nothing, out);
     }
 
@@ -200,6 +211,8 @@ impl Common {
         let Some(end) = self.end_to_restore() else {
             return;
         };
+
+        // An entry of the lost log cannot have a later term or a higher index than its end.
         let is_useful = |remnant: &Remnant| remnant.id <= end && remnant.id.index <= end.index;
         self.fetching
             .salvage
@@ -207,12 +220,15 @@ impl Common {
         let Some(entry) = self.restore(out) else {
             return;
         };
+
         match &mut self.fetching.missing {
+            // The same entry is still missing. The peer lacks it if this response is about it.
             Some(missing) if missing.entry == entry => {
                 missing
                     .lacking
                     .extend((last == entry.index).then_some(from));
             }
+            // A different entry is missing now, so request it without waiting for the timer.
             Some(_) | None => self.fetch(entry, out),
         }
     }

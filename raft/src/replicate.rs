@@ -43,6 +43,7 @@ impl Leader {
         if replicate(common, to, peer, out) || peer.is_loading {
             return;
         }
+
         match peer.flow {
             // Probe with one entry. A peer with a full disk still acknowledges an empty append, and
             // would then be sent a full window of entries that it cannot store.
@@ -51,6 +52,7 @@ impl Leader {
                 peer.repeats_probe(&common.config);
                 send_next(common, to, peer, 1, out);
             }
+            // An empty append after the window makes the peer acknowledge or reject all of it.
             Flow::Replicate if peer.awaits_answers() => {
                 mark!(
                     "append: a full window is lost",
@@ -65,6 +67,8 @@ impl Leader {
         }
     }
 
+    /// Updates a peer's progress from its response to an append, commits what a quorum now has, and
+    /// sends the peer what it needs next.
     pub fn append_response(
         &mut self,
         common: &mut Common,
@@ -78,20 +82,24 @@ impl Leader {
             common.ignore(from, "append answer: not a member", out);
             return Turn::Stay;
         };
+
         match outcome {
             AppendOutcome::Matched { last: matched } => {
                 if matched > last {
                     common.ignore(from, "append answer: beyond our log", out);
                     return Turn::Stay;
                 }
+
                 peer.answers();
                 peer.repairing = false;
-                let news = peer.matched_to(matched, common.log.first_kept());
-                let turn = if news {
+                let has_advanced = peer.matched_to(matched, common.log.first_kept());
+                let turn = if has_advanced {
                     self.advance(common, out)
                 } else {
                     Turn::Stay
                 };
+
+                // If the commit has completed our own removal, we are about to step down.
                 if turn == Turn::Stay {
                     self.replicate(common, from, out);
                     self.maybe_hand_over(common, from, out);
@@ -102,8 +110,8 @@ impl Leader {
                 // A conflict still counts as contact, because the peer accepts us as leader (A14).
                 peer.answers();
                 peer.repairing = false;
-                let agree = common.log.newest_kept_before(hint.index, hint.term);
-                if peer.refused(refused, agree, common.log.first_kept()) {
+                let possible_match = common.log.newest_kept_before(hint.index, hint.term);
+                if peer.refused(refused, possible_match, common.log.first_kept()) {
                     self.replicate(common, from, out);
                 }
                 Turn::Stay
@@ -116,12 +124,14 @@ impl Leader {
                 peer.answers();
                 let first_kept = common.log.first_kept();
                 // A hint at a trimmed entry cannot be checked, and means a snapshot is needed.
-                let agree = if hint.index < first_kept {
+                let possible_match = if hint.index < first_kept {
                     hint.index
                 } else {
                     common.log.newest_kept_before(hint.index, hint.term)
                 };
-                if !peer.repairs_from(agree.next(), first_kept, needs_snapshot) {
+
+                // `repairs_from` returns false while a suitable probe or snapshot is in flight.
+                if !peer.repairs_from(possible_match.next(), first_kept, needs_snapshot) {
                     // A `Repairing` response names no heartbeat round, so assume the latest.
                     if peer.has_lost_append(round) {
                         self.replicate_or_ask(common, from, out);
@@ -129,7 +139,7 @@ impl Leader {
                 } else if needs_snapshot {
                     mark!("repair: needs a snapshot");
                     ask_for_snapshot(common, from, peer, commit, out);
-                } else if agree < last {
+                } else if possible_match < last {
                     self.replicate(common, from, out);
                 } else if common.commit() > commit {
                     announce_commit(common, from, peer, out);
@@ -152,18 +162,20 @@ impl Leader {
         let Some(peer) = self.peers.get_mut(&from).filter(|peer| !peer.repairing) else {
             return;
         };
+
         match outcome {
             AppendOutcome::Matched { last } if last <= common.log.last().index => {
                 peer.received(last);
             }
             AppendOutcome::Conflict { refused, hint } => {
-                let agree = common.log.newest_kept_before(hint.index, hint.term);
-                peer.refused(refused, agree, common.log.first_kept());
+                let possible_match = common.log.newest_kept_before(hint.index, hint.term);
+                peer.refused(refused, possible_match, common.log.first_kept());
             }
             AppendOutcome::Matched { .. } | AppendOutcome::Repairing { .. } => {
                 return common.ignore(from, "receipt: beyond our log", out);
             }
         }
+
         if peer.has_lost_append(self.round) {
             self.replicate_or_ask(common, from, out);
         } else {
@@ -179,12 +191,13 @@ impl Leader {
         if peer.flow != Flow::Snapshot {
             return;
         }
+
         mark!("snapshot: the transfer failed", outcome.is_err());
         // Wait for an acknowledgment or a heartbeat response before probing. The peer may still be
         // installing the snapshot, or it may be down.
         // After a failure, ask whether it still needs one: a repair can extend its log without us.
-        let held = outcome.unwrap_or(common.log.first_kept()).max(peer.matched);
-        peer.probe(held.next(), true);
+        let assumed_match = outcome.unwrap_or(common.log.first_kept()).max(peer.matched);
+        peer.probe(assumed_match.next(), true);
     }
 
     /// Sends the entries that the driver has read for a peer, if that peer still needs them next.
@@ -193,6 +206,8 @@ impl Leader {
             return;
         };
         peer.is_loading = false;
+
+        // Responses that arrived during the read may have moved `next`, or started a snapshot.
         let index = peer.next.previous();
         let are_next = entries.first().is_some_and(|it| it.id.index == peer.next);
         if let Some(term) = common.log.kept_term_at(index)
@@ -202,9 +217,11 @@ impl Leader {
             mark!("append: has entries from the disk");
             send_entries(common, to, peer, EntryId { term, index }, entries, out);
         }
+
         replicate(common, to, peer, out);
     }
 
+    /// Stops sending to a peer whose appends in flight may be lost, until it responds again.
     pub fn connection_lost(&mut self, to: MemberId) {
         if let Some(peer) = self.peers.get_mut(&to)
             && peer.flow == Flow::Replicate
@@ -226,6 +243,7 @@ fn replicate(common: &Common, to: MemberId, peer: &mut Progress, out: &mut Outpu
     let last = sendable(common, to);
     let mut sent = false;
     while peer.has_room(&common.config) {
+        // A probe is sent even without entries, because its response shows where the logs match.
         let probing = matches!(peer.flow, Flow::Probe { .. });
         if peer.next > last && !probing {
             break;
@@ -233,8 +251,10 @@ fn replicate(common: &Common, to: MemberId, peer: &mut Progress, out: &mut Outpu
         send_next(common, to, peer, common.config.append_bytes_max, out);
         sent = true;
     }
-    let news = common.commit().min(peer.next.previous()) > peer.commit_sent;
-    if peer.flow == Flow::Replicate && peer.next > last && news {
+
+    // No further append will carry the commit index to a peer that was sent everything.
+    let has_new_commit = common.commit().min(peer.next.previous()) > peer.commit_sent;
+    if peer.flow == Flow::Replicate && peer.next > last && has_new_commit {
         announce_commit(common, to, peer, out);
         sent = true;
     }
@@ -256,6 +276,7 @@ fn send_next(
     if index < common.log.base().index {
         return ask_for_entries(common, to, peer, bytes_max, out);
     }
+
     let entries = common.log.slice(peer.next, sendable(common, to), bytes_max);
     send_entries(common, to, peer, EntryId { term, index }, entries, out);
 }
@@ -269,9 +290,12 @@ fn ask_for_entries(
     out: &mut Output,
 ) {
     let index = peer.next;
-    let term = common.log.kept_term_at(index);
-    let term = term.expect("the entries between the first kept one and the base are kept");
+    let term = common
+        .log
+        .kept_term_at(index)
+        .expect("the entries between the first kept one and the base are kept");
     let first = EntryId { term, index };
+
     peer.is_loading = true;
     out.loads.push(LoadWanted {
         to,
@@ -291,17 +315,22 @@ fn ask_for_entries(
 /// ```
 fn sendable(common: &Common, to: MemberId) -> LogIndex {
     let last = common.log.last().index;
-    let change = common.log.membership_index();
-    let settled = change <= common.commit();
-    if settled || common.log.membership().is_voter(to) {
+    let change_index = common.log.membership_index();
+    let is_committed = change_index <= common.commit();
+    if is_committed || common.log.membership().is_voter(to) {
         return last;
     }
-    let voted = common
+
+    let was_voter = common
         .log
         .membership_before()
         .is_some_and(|before| before.is_voter(to));
-    mark!("change: withheld from the demoted", voted);
-    if voted { change.previous() } else { last }
+    mark!("change: withheld from the demoted", was_voter);
+    if was_voter {
+        change_index.previous()
+    } else {
+        last
+    }
 }
 
 /// Sends `entries` after `prev`, and counts them as being in flight.
@@ -335,9 +364,12 @@ fn send_append(
         "an append after {prev} begins with {:?}",
         entries.first().map(|first| first.id),
     );
+
+    // The append verifies the peer's log only up to `end`, so it must commit nothing later.
     let commit = common.commit().min(end);
     peer.commit_sent = peer.commit_sent.max(commit);
-    peer.asked();
+    peer.expect_response();
+
     common.send(
         to,
         Message::Append {
@@ -353,6 +385,8 @@ fn send_append(
 /// Announces the commit index to a peer that needs no entries (B14), on an already queued append or
 /// in a separate message. A peer under repair accepts a commit index only from an append.
 fn announce_commit(common: &Common, to: MemberId, peer: &mut Progress, out: &mut Output) {
+    // If the latest append to this peer is still in the output, raise its commit index instead of
+    // sending another message.
     let recent = out.messages.iter_mut().rev().take(ANNOUNCE_LOOK_BACK);
     for Envelope {
         to: receiver,
@@ -371,24 +405,28 @@ fn announce_commit(common: &Common, to: MemberId, peer: &mut Progress, out: &mut
         } = message
         {
             let end = entries.last().map_or(prev.index, |entry| entry.id.index);
-            let news = common.commit().min(end);
-            if end.next() == peer.next && news > *commit {
-                *commit = news;
-                peer.commit_sent = peer.commit_sent.max(news);
+            let new_commit = common.commit().min(end);
+            if end.next() == peer.next && new_commit > *commit {
+                *commit = new_commit;
+                peer.commit_sent = peer.commit_sent.max(new_commit);
                 return;
             }
             break;
         }
     }
-    let sent = peer.next.previous();
+
+    // Otherwise send a separate message. It names an entry with its term, so that the peer can
+    // check that it has that entry.
+    let last_sent = peer.next.previous();
     let index = if peer.repairing {
-        sent
+        last_sent
     } else {
-        common.commit().min(sent)
+        common.commit().min(last_sent)
     };
     let Some(term) = common.log.term_at(index) else {
         return;
     };
+
     let last = EntryId { term, index };
     if peer.repairing {
         send_append(common, to, peer, last, Vec::new(), out);
@@ -399,17 +437,17 @@ fn announce_commit(common: &Common, to: MemberId, peer: &mut Progress, out: &mut
 }
 
 /// Requests a snapshot for a peer whose next entries are trimmed from our log (B8). The snapshot
-/// must include `known`, the peer's commit index. This is not reached for a silent peer: its `next`
-/// lags only when its in-flight window is full, and only a response reopens the window.
+/// must include the index `peer_commit`. This is not reached for a silent peer: its `next` lags
+/// only when its in-flight window is full, and only a response reopens the window.
 fn ask_for_snapshot(
     common: &Common,
     to: MemberId,
     peer: &mut Progress,
-    known: LogIndex,
+    peer_commit: LogIndex,
     out: &mut Output,
 ) {
     peer.await_snapshot();
     let term = common.term();
-    let at_least = common.log.base().index.max(known);
+    let at_least = common.log.base().index.max(peer_commit);
     out.snapshots.push(SnapshotWanted { to, term, at_least });
 }

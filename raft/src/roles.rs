@@ -21,9 +21,11 @@ impl Node {
             message,
         } = envelope;
         let ours = self.common.term();
+
         match message {
             // Pre-votes and their grants name a term that has not started, so do not adopt it.
             Message::PreVote { .. } | Message::PreVoteResponse { granted: true } => return true,
+            // Protect a working leader from a candidate that it did not ask to campaign.
             Message::Vote { transfer, .. } if *term > ours && !transfer => {
                 if let Some(leader) = self.common.leader_in_contact(*from) {
                     mark!("election: refused for a leader in contact");
@@ -53,18 +55,22 @@ impl Node {
             | Message::Offer { .. }
             | Message::TimeoutNow => {}
         }
+
         if *term < ours {
             self.answer_old_term(envelope, out);
             return false;
         }
+
         if *term > ours {
+            // Check this first, because adopting the term ends our leadership.
             let has_no_successor = self.has_no_successor(message);
             self.adopt_term(*term, out);
             if has_no_successor {
                 self.common.timer.expire();
             }
         }
-        if message.is_a_leaders() {
+
+        if message.is_from_leader() {
             self.follow_leader(*from, out);
         }
         true
@@ -133,6 +139,7 @@ impl Node {
                 return;
             }
         };
+
         common.send(from, answer, Need::HardState, out);
     }
 
@@ -142,6 +149,7 @@ impl Node {
         self.become_follower(RoleChange::HigherTerm, out);
     }
 
+    /// Records contact with the leader of the current term, and abandons any campaign.
     pub(crate) fn follow_leader(&mut self, leader: MemberId, out: &mut Output) {
         let known = self.common.leader();
         assert!(
@@ -149,6 +157,7 @@ impl Node {
             "members {known:?} and {leader} both lead term {}",
             self.common.term(),
         );
+
         if !matches!(self.role, Role::Follower) {
             self.become_follower(RoleChange::Lost, out);
         }
@@ -171,6 +180,7 @@ impl Node {
                 self.common.timer.restart();
             }
         }
+
         self.set_role(Role::Follower, why, out);
         self.common.set_leader(None, out);
     }
@@ -193,12 +203,14 @@ impl Node {
     /// Applies role transitions until none is left, then adds the step's work to `out`.
     pub(crate) fn finish(&mut self, mut turn: Turn, out: &mut Output) {
         while turn != Turn::Stay {
-            turn = self.take(turn, out);
+            turn = self.apply_turn(turn, out);
         }
         self.common.finish(out);
     }
 
-    fn take(&mut self, turn: Turn, out: &mut Output) -> Turn {
+    /// Performs one role transition, and returns the one that follows from it immediately. For
+    /// example, a sole voter wins its pre-vote without any response.
+    fn apply_turn(&mut self, turn: Turn, out: &mut Output) -> Turn {
         let common = &mut self.common;
         match turn {
             Turn::Stay => Turn::Stay,
@@ -208,27 +220,28 @@ impl Node {
             }
             // A member with a stalled disk cannot win. If it kept raising its term, its rejections
             // would end the pre-votes of the others (A25).
-            Turn::Ask(RoleChange::ElectionTimeout) if common.awaits_own_vote() => {
+            Turn::PreVote(RoleChange::ElectionTimeout) if common.awaits_own_vote() => {
                 mark!("election: waits for the disk");
                 common.timer.restart();
                 common.set_leader(None, out);
                 Turn::Stay
             }
-            Turn::Ask(why) => {
+            Turn::PreVote(why) => {
                 mark!(
                     "election: ends undecided",
                     matches!(self.role, Role::Candidate(_))
                 );
-                let campaign = Campaign::ask(common, out);
-                let next = campaign.decide(common);
+                let campaign = Campaign::begin_pre_vote(common, out);
+                let next = campaign.decide_pre_vote(common);
                 self.set_role(Role::PreCandidate(campaign), why, out);
                 self.common.set_leader(None, out);
                 next
             }
             Turn::Campaign { transfer } => {
                 assert!(common.may_campaign(), "member {} has no vote", common.id());
-                let campaign = Campaign::begin(common, transfer, out);
-                let next = campaign.decide_candidate(common);
+                let campaign = Campaign::begin_election(common, transfer, out);
+                let next = campaign.decide_election(common);
+
                 let why = if transfer {
                     RoleChange::CampaignRequested
                 } else {
@@ -249,6 +262,7 @@ impl Node {
                     term,
                     why: RoleChange::Won,
                 });
+
                 let (leader, next) = Leader::begin(common, out);
                 self.role = Role::Leader(leader);
                 next

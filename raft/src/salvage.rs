@@ -64,18 +64,23 @@ pub fn entries_between(
     };
     let mut salvage = Salvage::default();
     salvage.extend(remnants);
+
     let suffix = salvage.suffix(last, &Log::new(&base, Vec::new()), after.index);
     (suffix.prev == after).then_some(suffix.entries)
 }
 
 impl Salvage {
+    /// Adds the well-formed remnants, and merges those of the same entry.
     pub fn extend(&mut self, remnants: impl IntoIterator<Item = Remnant>) {
         for remnant in remnants.into_iter().filter(Remnant::is_well_formed) {
             let EntryId { term, index } = remnant.id;
             let start = self.term_starts.entry(term).or_insert(index);
             *start = index.min(*start);
-            let known = self.remnants.entry((index, term));
-            let known = known.or_insert_with(|| remnant.clone());
+
+            let known = self
+                .remnants
+                .entry((index, term))
+                .or_insert_with(|| remnant.clone());
             known.previous = known.previous.or(remnant.previous);
             known.payload = known.payload.take().or(remnant.payload);
         }
@@ -105,6 +110,7 @@ impl Salvage {
             let index = prev.index.previous();
             prev = EntryId { term, index };
         }
+
         entries.reverse();
         Suffix { prev, entries }
     }

@@ -15,7 +15,7 @@ use crate::types::MemberId;
 pub(crate) struct Transfer {
     pub to: MemberId,
     ticks: u32,
-    told: bool,
+    is_timeout_now_sent: bool,
 }
 
 impl Transfer {
@@ -23,12 +23,13 @@ impl Transfer {
         Self {
             to,
             ticks: 0,
-            told: false,
+            is_timeout_now_sent: false,
         }
     }
 }
 
 impl Leader {
+    /// Starts a transfer to the voter `to`, which is told to campaign once it has our entire log.
     pub fn begin_transfer(
         &mut self,
         common: &Common,
@@ -45,25 +46,23 @@ impl Leader {
         if !common.log.membership().voters.contains(&to) {
             return Err(TransferError::NotVoter(to));
         }
+
         self.transfer = Some(Transfer::new(to));
         self.maybe_hand_over(common, to, out);
         Ok(())
     }
 
     /// Tells the target to campaign, once it holds our whole log durably.
-    pub fn maybe_hand_over(&mut self, common: &Common, from: MemberId, out: &mut Output) {
+    pub fn maybe_hand_over(&mut self, common: &Common, id: MemberId, out: &mut Output) {
         let last = common.log.last().index;
-        let holds_all = self
-            .peers
-            .get(&from)
-            .is_some_and(|peer| peer.matched == last);
+        let holds_all = self.peers.get(&id).is_some_and(|peer| peer.matched == last);
         if let Some(transfer) = &mut self.transfer
-            && transfer.to == from
-            && !transfer.told
+            && transfer.to == id
+            && !transfer.is_timeout_now_sent
             && holds_all
         {
-            transfer.told = true;
-            common.send(from, Message::TimeoutNow, Need::Nothing, out);
+            transfer.is_timeout_now_sent = true;
+            common.send(id, Message::TimeoutNow, Need::Nothing, out);
         }
     }
 
@@ -72,10 +71,11 @@ impl Leader {
         let Some(transfer) = &mut self.transfer else {
             return;
         };
+
         transfer.ticks += 1;
         let to = transfer.to;
-        let late = transfer.ticks >= common.config.election_ticks;
-        if late || !common.log.membership().voters.contains(&to) {
+        let has_timed_out = transfer.ticks >= common.config.election_ticks;
+        if has_timed_out || !common.log.membership().voters.contains(&to) {
             self.abandon_transfer(out);
         }
     }

@@ -20,6 +20,7 @@ impl Node {
         };
         let membership_index = common.log.membership_index();
         let committed = membership_index <= common.commit();
+
         Status {
             id: common.id(),
             role: self.role(),
@@ -127,9 +128,9 @@ impl Node {
     pub fn durable_commit(&self) -> EntryId {
         let log = &self.common.log;
         let index = self.common.commit().min(log.durable());
-        let term = log.term_at(index);
-        let term =
-            term.expect("the log in memory begins at or below what is committed and durable");
+        let term = log
+            .term_at(index)
+            .expect("the log in memory begins at or below what is committed and durable");
         EntryId { term, index }
     }
 }

@@ -48,6 +48,7 @@ impl Common {
             "election: a pre-vote under repair",
             refusal == Some(Refusal::Repairing)
         );
+
         // A rejection carries our own term, which a lagging candidate must learn (A11).
         let answer_term = if refusal.is_none() { term } else { self.term() };
         let answer = Message::PreVoteResponse {
@@ -57,6 +58,8 @@ impl Common {
         if let Some(why) = refusal {
             out.notices.push(Notice::VoteRefused { candidate, why });
         }
+
+        // We reject this candidate but cannot lead in its place, so send it the entries it lacks.
         if matches!(refusal, Some(Refusal::LogBehind { .. })) && !self.may_campaign() {
             self.offer(candidate, last, out);
         }
@@ -68,6 +71,7 @@ impl Common {
         let refusal = self
             .vote_is_taken(candidate)
             .or_else(|| self.log_is_ahead(last));
+
         match refusal {
             None => {
                 mark!(
@@ -83,6 +87,7 @@ impl Common {
             }
             Some(why) => out.notices.push(Notice::VoteRefused { candidate, why }),
         }
+
         // A vote is binding, so it is sent only once it is durable (A2), even if repeated (A7).
         let answer = Message::VoteResponse {
             granted: refusal.is_none(),
