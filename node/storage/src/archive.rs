@@ -57,12 +57,14 @@ impl Archive {
 
     /// Returns the next bytes of the snapshot file, or `None` after its final SHA-256 digest.
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
+        // After the padding, return the digest once, and then `None`.
         let Some(digest) = self.digest.as_mut().filter(|_| self.remaining_bytes > 0) else {
             return Ok(self
                 .digest
                 .take()
-                .map(|it| it.finish().as_ref().to_vec().into()));
+                .map(|digest| digest.finish().as_ref().to_vec().into()));
         };
+
         let piece = if let Some(head) = self.head.take() {
             head
         } else if self.next_chunk < self.snapshot.chunk_count() {
@@ -71,6 +73,7 @@ impl Archive {
         } else {
             vec![0; self.remaining_bytes as usize].into()
         };
+
         digest.update(&piece);
         self.remaining_bytes -= piece.len() as u64;
         Ok(Some(piece))
@@ -91,8 +94,11 @@ pub fn unpack_archive(
             .map(|()| bytes)
             .map_err(Error::read("the snapshot"))
     };
+
+    // The length is not verified yet, so limit the allocation for the manifest.
     let length = quorate_base::codec::u64_at(&read(8)?, 0).min(MANIFEST_BYTES_MAX);
     let manifest = read(length as usize)?;
+
     let mut receiver = SnapshotReceiver::begin(disk, dir, &manifest, &mut || Ok(()))?;
     receiver.write_all(read)?;
     receiver.install(options).map(drop)

@@ -21,8 +21,11 @@ const TEXT: &str = "This is a Quorate data directory. The file \"member\" keeps 
 /// [`Error::Foreign`]. Other faults are left to [`crate::DataDir::open`].
 pub fn check(disk: &dyn Disk) -> Result<(), Error> {
     check_for_etcd(disk)?;
-    let is_gone = (disk.list(GUARD).err()).is_none_or(|error| error.kind() == ErrorKind::NotFound);
-    if is_gone && is_ours(disk) && exists(disk, WITNESS) {
+
+    // Without the witness, the guard file may never have been created.
+    let is_guard_lost =
+        (disk.list(GUARD).err()).is_none_or(|error| error.kind() == ErrorKind::NotFound);
+    if is_guard_lost && is_ours(disk) && exists(disk, WITNESS) {
         return Err(foreign(
             disk,
             "has lost its file \"member\". etcd's procedures delete that path to wipe a member, but \
@@ -41,6 +44,7 @@ pub(crate) fn check_for_etcd(disk: &dyn Disk) -> Result<(), Error> {
         // Only its owner can list etcd's directory, so assume that an unlistable one has data.
         Err(error) => error.kind() != ErrorKind::NotADirectory && exists(disk, GUARD),
     };
+
     match (has_data, is_ours(disk)) {
         (false, _) => Ok(()),
         (true, false) => Err(foreign(
@@ -94,6 +98,8 @@ pub fn create(disk: &dyn Disk) -> Result<(), Error> {
         }
         Ok(())
     };
+
+    // The guard comes first, because a witness without it would look like a deletion.
     [GUARD, WITNESS]
         .into_iter()
         .try_for_each(|name| create(name).context("create", || disk.display(name)))

@@ -221,18 +221,23 @@ impl DataDir {
         } else {
             disk.create_dir("").context("create", root)?;
         }
+
+        // Lock before reading, because a running member may be writing the identity.
         let lock = Lock::take(&*disk, holder).map_err(misplaced)?;
         let found = read(&*disk, OpenMode::Existing)?;
         check_copies(&*disk, &found, max_level)?;
         let mut file = match Twin::adopt(Arc::clone(&disk), IDENTITY_FILE, &found) {
             Some(file) => file,
-            None => fresh(&disk, rng)?,
+            None => new_identity(&disk, rng)?,
         };
+
+        // The new incarnation is durable before a peer or a WAL record can see it (W7).
         let record = file.current().content;
         file.write(IdentityRecord {
             incarnation: record.incarnation + 1,
             ..record
         })?;
+
         let dir = Self {
             disk,
             file: Arc::new(Mutex::new(file)),
@@ -268,13 +273,14 @@ impl DataDir {
             member,
             feature_level: FeatureLevel::FIRST,
         };
+
         Twin::new(
             disk,
             &format!("{dir}/{IDENTITY_FILE}"),
             directory_id,
             record,
         )
-        .mend()
+        .repair()
     }
 
     /// Returns the member's identity, or `None` if the directory is not part of a cluster yet.
@@ -346,6 +352,8 @@ impl DataDir {
             epoch,
             recovering: false,
         };
+
+        // Repeating the call for the same member changes nothing.
         if let Some(old) = self.record().member {
             if (old.cluster_uuid, old.member_id) != (cluster_uuid, member_id) {
                 return Err(Error::Foreign {
@@ -364,6 +372,7 @@ impl DataDir {
                 ..self.record()
             })?;
         }
+
         Ok(self
             .identity()
             .expect("the member was there or has just been saved"))
@@ -443,6 +452,7 @@ impl DataDir {
                 remedy: "Specify the ID of the removed member that used this directory.",
             });
         }
+
         let disk = &*self.disk;
         let aside = format!("{DISPLACED_PREFIX}{:016x}", member.0);
         let shown = || disk.display(&aside);
@@ -450,6 +460,8 @@ impl DataDir {
         let identity = format!("{aside}/{IDENTITY_FILE}");
         let copy = self.file.lock().current().encode();
         twin::create(disk, &identity, &copy)?;
+
+        // A part may be missing because an interrupted call has already moved it.
         for part in parts {
             let shown = || disk.display(part);
             if disk.exists(part).context("look for", shown)? {
@@ -459,6 +471,8 @@ impl DataDir {
         }
         disk.sync_dir(&aside).context("sync", shown)?;
         disk.sync_dir("").context("sync", || disk.display(""))?;
+
+        // The identity changes last, so that an unjoined directory never has the old data.
         self.write(IdentityRecord {
             incarnation: self.record().incarnation + 1,
             member: None,
@@ -510,7 +524,9 @@ fn check_copies(
     Ok(())
 }
 
-fn fresh(disk: &Arc<dyn Disk>, rng: &mut dyn Rng) -> Result<Twin<IdentityRecord>, Error> {
+/// Creates the identity of a new directory, in memory only. Fails if a WAL shows that the directory
+/// has lost its identity.
+fn new_identity(disk: &Arc<dyn Disk>, rng: &mut dyn Rng) -> Result<Twin<IdentityRecord>, Error> {
     let exists = |name: &str| disk.exists(name).context("look for", || disk.display(name));
     if exists(LOG_DIR)? {
         return Err(Error::LostPromise {
@@ -521,6 +537,7 @@ fn fresh(disk: &Arc<dyn Disk>, rng: &mut dyn Rng) -> Result<Twin<IdentityRecord>
             ),
         });
     }
+
     let directory_id = random_id(rng);
     let record = IdentityRecord {
         secret: random_id(rng),
@@ -552,6 +569,7 @@ impl Copies {
         if let Some(version) = newer {
             return Self::Newer(version);
         }
+
         match (&found.0, found.newest()) {
             ([Ok(one), Ok(other)], _) if one.owner != other.owner => Self::Mixed,
             (_, Some(record)) => Self::Good(*record, found.is_whole()),

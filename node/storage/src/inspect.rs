@@ -127,6 +127,8 @@ pub fn inspect(disk: &dyn Disk, dir: &str) -> Result<Report, Error> {
     examine(disk, dir).map(|(report, ..)| report)
 }
 
+/// Reads the identity and the WAL, and returns the report with the evidence for it. The caller
+/// holds the lock.
 fn examine(disk: &dyn Disk, dir: &str) -> Result<(Report, Copies, Found), Error> {
     let copies = Copies::of(&identity::read(disk, OpenMode::ReadOnly)?);
     let member = match &copies {
@@ -139,6 +141,7 @@ fn examine(disk: &dyn Disk, dir: &str) -> Result<(Report, Copies, Found), Error>
             log_id_of_segments(disk, dir)?
         }
     };
+
     let found = load(disk, dir, log_id, member.is_some(), OpenMode::ReadOnly)?;
     let mut report = report(disk.display(""), &copies, member, &found);
     if report.verdict == Verdict::Corrupt {
@@ -152,6 +155,7 @@ fn examine(disk: &dyn Disk, dir: &str) -> Result<(Report, Copies, Found), Error>
 pub fn verify(disk: &dyn Disk, dir: &str, history: &str) -> Result<Report, Error> {
     let _lock = lock::for_reading(disk)?;
     let (mut report, copies, found) = examine(disk, dir)?;
+
     let refused = match &copies {
         Copies::Good(record, _) => {
             let is_member = identity::member_identity(record).is_some();
@@ -164,6 +168,7 @@ pub fn verify(disk: &dyn Disk, dir: &str, history: &str) -> Result<Report, Error
         )),
     };
     report.refused = report.refused.or(refused);
+
     let base = found.folded.base.unwrap_or_default().last.index;
     report
         .damaged_files
@@ -177,6 +182,7 @@ pub(crate) fn log_id_of_segments(disk: &dyn Disk, dir: &str) -> Result<[u8; 16],
     if !disk.exists(dir).context("look for", shown)? {
         return Ok([0; 16]);
     }
+
     for name in disk.list(dir).context("list", shown)? {
         let Some(id) = parse_file_name(&name) else {
             continue;
@@ -194,20 +200,22 @@ pub(crate) fn log_id_of_segments(disk: &dyn Disk, dir: &str) -> Result<[u8; 16],
     Ok([0; 16])
 }
 
+/// Builds the report, except for `damaged_files` and `repair`, which callers fill in.
 fn report(directory: String, copies: &Copies, member: Option<Identity>, found: &Found) -> Report {
     let folded = &found.folded;
-    let copy = found.copy.newest();
+    let stored_watermark = found.watermark_files.newest();
     let refused = if let Some(path) = &found.foreign {
         Some(format!("{path} is a log segment of another data directory"))
     } else {
         (found.slots_row.verdict == SlotsVerdict::Refuse).then(|| found.slots_row.label.to_owned())
     };
+
     Report {
         directory,
         identity: identity_report(copies, member),
         vote: vote_report(found),
         watermark: found.survey.watermark.to_string(),
-        watermark_copy: copy.map(|record| record.content.to_string()),
+        watermark_copy: stored_watermark.map(|record| record.content.to_string()),
         segments: found.survey.segments.iter().map(segment_report).collect(),
         leftovers: found
             .survey
@@ -227,6 +235,7 @@ fn report(directory: String, copies: &Copies, member: Option<Identity>, found: &
         damaged: folded.damaged.clone(),
         salvaged: folded.salvaged.len() as u64,
         verdict: match found.verdict() {
+            // Recovery treats the old content of a recycled file as torn, but it is a normal end.
             Verdict::Torn if found.survey.segments.last().is_some_and(ends_idle) => {
                 Verdict::CleanEnd
             }
@@ -255,6 +264,7 @@ fn identity_report(copies: &Copies, member: Option<Identity>) -> IdentityReport 
         Copies::Mixed => ("of two directories", false, None),
         Copies::Newer(_) => ("newer format", false, None),
     };
+
     IdentityReport {
         state,
         copies_equal,
@@ -296,6 +306,7 @@ fn segment_report(judged: &Judged) -> SegmentReport {
             _ => None,
         })
     };
+
     SegmentReport {
         file: file_name(scan.id),
         bytes: scan.file_bytes,
@@ -355,6 +366,7 @@ impl fmt::Display for Report {
                 _ => self.vote.judged,
             },
         )?;
+
         let copy = or_dash(self.watermark_copy.as_ref());
         writeln!(
             f,
@@ -366,6 +378,7 @@ impl fmt::Display for Report {
             "log          {} entries from {} to {}, commit {} seen",
             self.entries, self.base, self.last, self.commit
         )?;
+
         writeln!(f)?;
         writeln!(
             f,
@@ -390,6 +403,7 @@ impl fmt::Display for Report {
         for leftover in &self.leftovers {
             writeln!(f, "{leftover:<14} released; the file will be reused")?;
         }
+
         writeln!(f)?;
         self.write_verdict(f)
     }
@@ -407,9 +421,11 @@ impl Report {
         if let Some(how) = &self.repair {
             writeln!(f, "repair       {how}")?;
         }
+
         if let Some(why) = &self.refused {
             return writeln!(f, "verdict      the member cannot start: {why}");
         }
+        // If the WAL is not corrupt, the damaged files belong to the revision log.
         if self.verdict != Verdict::Corrupt && !self.damaged_files.is_empty() {
             return writeln!(f, "verdict      the revision log is damaged");
         }

@@ -14,7 +14,7 @@ impl Lock {
     /// Acquires the lock, or returns an error naming its holder. `holder` is this process's PID.
     /// The error names no holder if only readers have the lock.
     pub fn take(disk: &dyn Disk, holder: u32) -> Result<Self, Error> {
-        let file = taken(disk, false)?;
+        let file = open_and_lock(disk, false)?;
         // The PID is only for error messages, so it needs no sync and a failed write is harmless.
         // Pad it with spaces to overwrite a longer PID of an earlier process.
         let _ = file.write_all_at(format!("{holder:<15}\n").as_bytes(), 0);
@@ -25,14 +25,15 @@ impl Lock {
 /// Locks a data directory for read-only access, because a log that is being written would look
 /// damaged. Returns `None` if there is no lock file, as in a copy that no process writes to.
 pub(crate) fn for_reading(disk: &dyn Disk) -> Result<Option<Lock>, Error> {
-    let is_there = disk
+    let exists = disk
         .exists(LOCK_FILE)
         .context("look for", || disk.display(LOCK_FILE))?;
-    let file = is_there.then(|| taken(disk, true));
+    let file = exists.then(|| open_and_lock(disk, true));
     Ok(file.transpose()?.map(|_file| Lock { _file }))
 }
 
-fn taken(disk: &dyn Disk, is_reader: bool) -> Result<Box<dyn File>, Error> {
+/// Opens the lock file, and locks it exclusively for a member or shared for a reader.
+fn open_and_lock(disk: &dyn Disk, is_reader: bool) -> Result<Box<dyn File>, Error> {
     let shown = || disk.display(LOCK_FILE);
     let mode = match is_reader {
         true => OpenMode::ReadOnly,
@@ -42,19 +43,22 @@ fn taken(disk: &dyn Disk, is_reader: bool) -> Result<Box<dyn File>, Error> {
     if !is_reader && file.try_lock().context("lock", shown)? {
         return Ok(file);
     }
+
     // A directory can be opened for reading, but no member can lock it.
     file.read_at(&mut [0], 0)
         .or_else(|error| match error.kind() {
             std::io::ErrorKind::IsADirectory => Err(Error::io("read", shown(), error)),
             _ => Ok(0),
         })?;
+
+    // A member that did not get the lock tries this too, to find out who holds it.
     let has_no_writer = file.try_lock_shared().context("lock", shown)?;
     if is_reader && has_no_writer {
         return Ok(file);
     }
     Err(Error::Locked {
         path: disk.display(""),
-        // Readers leave the PID of the last member in the file.
+        // If only readers hold the lock, the PID in the file belongs to an earlier member.
         holder: read_holder(&*file).filter(|_| !has_no_writer),
     })
 }

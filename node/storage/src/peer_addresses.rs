@@ -40,8 +40,9 @@ impl PeerAddresses {
     /// Reads the addresses that the data directory `owner` has saved.
     pub fn read(disk: &dyn Disk, owner: [u8; 16]) -> Self {
         let bytes = twin::read(disk, FILE, OpenMode::ReadOnly).ok().flatten();
-        let record = bytes.and_then(|bytes| Record::decode(&bytes).ok());
-        let record = record.filter(|record| record.owner == owner);
+        let record = bytes
+            .and_then(|bytes| Record::decode(&bytes).ok())
+            .filter(|record| record.owner == owner);
         record.map(|record| record.content).unwrap_or_default()
     }
 

@@ -85,6 +85,7 @@ pub fn decide(seen: Option<&PeerIncarnation>, claimed: &PeerIncarnation) -> Peer
         mark!("peer: has another directory");
         return PeerDecision::Refuse(PeerRefusal::OtherDirectory);
     }
+
     let seen = seen.start;
     let claimed = claimed.start;
     match claimed.incarnation.cmp(&seen.incarnation) {
@@ -103,21 +104,21 @@ pub fn decide(seen: Option<&PeerIncarnation>, claimed: &PeerIncarnation) -> Peer
 
 /// The durable list of each peer's latest known incarnation.
 pub struct PeersSeen {
-    file: Twin<Kept>,
+    file: Twin<PeerList>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Kept {
+struct PeerList {
     seen: BTreeMap<MemberId, PeerIncarnation>,
     /// The addresses of the cluster's members at the time this member joined.
     seeds: Vec<String>,
 }
 
 codec! {
-    struct Kept { seen, seeds }
+    struct PeerList { seen, seeds }
 }
 
-impl Kept {
+impl PeerList {
     fn known(&self) -> KnownPeers {
         KnownPeers {
             seen: self.seen.keys().copied().collect(),
@@ -142,7 +143,7 @@ impl KnownPeers {
     }
 }
 
-impl Small for Kept {
+impl Small for PeerList {
     const MAGIC: [u8; 7] = *b"QRT-PER";
 }
 
@@ -160,16 +161,20 @@ impl PeersSeen {
     ) -> Result<Self, Error> {
         let mode = OpenMode::Existing;
         let found = Self::read(&*disk, directory_id, must_exist, mode)?;
+
         if let Some(mut file) = Twin::adopt(Arc::clone(&disk), PEERS_FILE, &found) {
-            return match file.mend() {
+            return match file.repair() {
                 // If the disk is too full to repair one copy of the list, rely on the other copy.
                 Err(Error::Io { source, .. }) if is_full(&source) => Ok(Self { file }),
-                mended => mended.map(|()| Self { file }),
+                repaired => repaired.map(|()| Self { file }),
             };
         }
-        let mut file = Twin::new(disk, PEERS_FILE, directory_id, Kept::default());
+
+        // Neither copy is valid, so the directory is new or an administrator has reset the list.
+        // Only a reset is stored now. `begin` writes the list of a new member.
+        let mut file = Twin::new(disk, PEERS_FILE, directory_id, PeerList::default());
         if !found.is_missing() {
-            file.mend()?;
+            file.repair()?;
         }
         Ok(Self { file })
     }
@@ -180,7 +185,7 @@ impl PeersSeen {
         directory_id: [u8; 16],
         must_exist: bool,
         mode: OpenMode,
-    ) -> Result<Found<Kept>, Error> {
+    ) -> Result<Found<PeerList>, Error> {
         let refused = |what: &str| Error::Foreign {
             path: disk.display(""),
             found: format!("has {what} list of known peers ({PEERS_FILE:?})"),
@@ -188,16 +193,19 @@ impl PeersSeen {
                      Alternatively, if you are sure that no peer's disk has been wiped, swapped or \
                      restored from a copy, write the word \"none\" to that file to reset the list.",
         };
+
         let found = Found::read(disk, PEERS_FILE, Some(directory_id), mode).map_err(misplaced)?;
         if found.newest().is_some() {
             return Ok(found);
         }
+
+        // Without a valid copy, accept only an unjoined directory without files, or a reset.
         let text = twin::read(disk, PEERS_FILE, mode)?;
-        let is_told_none = text.is_some_and(|text| text.trim_ascii() == NONE_SEEN);
+        let is_reset = text.is_some_and(|text| text.trim_ascii() == NONE_SEEN);
         if found.is_missing() && must_exist {
             return Err(refused("lost its"));
         }
-        if !found.is_missing() && !is_told_none {
+        if !found.is_missing() && !is_reset {
             return Err(refused("a damaged"));
         }
         Ok(found)
@@ -233,12 +241,12 @@ impl PeersSeen {
             disk,
             &format!("{dir}/{PEERS_FILE}"),
             directory_id,
-            Kept::default(),
+            PeerList::default(),
         );
         Self { file }.begin(seeds)
     }
 
-    fn kept(&self) -> &Kept {
+    fn list(&self) -> &PeerList {
         &self.file.current().content
     }
 
@@ -246,24 +254,24 @@ impl PeersSeen {
     /// Call this before the data directory is assigned to the member.
     pub fn begin(&mut self, seeds: &[String]) -> Result<(), Error> {
         let mut bytes = 0;
-        let fit = seeds.iter().take_while(|seed| {
+        let fitting = seeds.iter().take_while(|seed| {
             bytes += 4 + seed.len();
             bytes <= SEEDS_BYTES_MAX
         });
-        self.file.write(Kept {
+        self.file.write(PeerList {
             seen: BTreeMap::new(),
-            seeds: fit.cloned().collect(),
+            seeds: fitting.cloned().collect(),
         })
     }
 
     /// Returns the addresses saved at join time, to contact while no other member is known.
     pub fn seeds(&self) -> &[String] {
-        &self.kept().seeds
+        &self.list().seeds
     }
 
     /// Returns what the list says about other members.
     pub fn known(&self) -> KnownPeers {
-        self.kept().known()
+        self.list().known()
     }
 
     /// Decides whether to accept a peer. A newly accepted incarnation is durable on return. A peer
@@ -274,7 +282,7 @@ impl PeersSeen {
         claimed: PeerIncarnation,
         known: bool,
     ) -> Result<PeerDecision, Error> {
-        let decision = decide(self.kept().seen.get(&peer), &claimed);
+        let decision = decide(self.list().seen.get(&peer), &claimed);
         match decision {
             PeerDecision::AcceptNew => {}
             PeerDecision::Unseen if known && self.is_full() => {
@@ -287,29 +295,30 @@ impl PeersSeen {
             PeerDecision::Unseen if known => {}
             other => return Ok(other),
         }
+
         // Update the list in memory only after the write, or a restart would forget the peer.
-        let mut kept = self.kept().clone();
-        kept.seen.insert(peer, claimed);
-        self.file.write(kept)?;
+        let mut list = self.list().clone();
+        list.seen.insert(peer, claimed);
+        self.file.write(list)?;
         Ok(PeerDecision::AcceptNew)
     }
 
     /// Returns the latest incarnation recorded for `peer`, or `None` if there is no record of it.
     pub fn start_of(&self, peer: MemberId) -> Option<PeerStart> {
-        self.kept().seen.get(&peer).map(|life| life.start)
+        self.list().seen.get(&peer).map(|seen| seen.start)
     }
 
     /// Returns whether the list is at its limit, so that no additional peer can be recorded.
     pub fn is_full(&self) -> bool {
-        self.kept().seen.len() >= PEERS_MAX
+        self.list().seen.len() >= PEERS_MAX
     }
 
     /// Forgets all peers except `members`. Former members cannot connect, so they need no record.
     pub fn retain(&mut self, members: &BTreeSet<MemberId>) -> Result<(), Error> {
-        let mut kept = self.kept().clone();
-        kept.seen.retain(|peer, _| members.contains(peer));
-        if kept.seen.len() < self.kept().seen.len() {
-            self.file.write(kept)
+        let mut list = self.list().clone();
+        list.seen.retain(|peer, _| members.contains(peer));
+        if list.seen.len() < self.list().seen.len() {
+            self.file.write(list)
         } else {
             Ok(())
         }
@@ -507,9 +516,9 @@ mod tests {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()));
         let mut seen = open(&disk, false).unwrap();
         let many = (1..=PEERS_MAX as u64).map(|peer| (MemberId(peer), life()));
-        let mut kept = seen.kept().clone();
-        kept.seen.extend(many);
-        seen.file.write(kept).unwrap();
+        let mut list = seen.list().clone();
+        list.seen.extend(many);
+        seen.file.write(list).unwrap();
         assert!(seen.is_full());
         let refused = seen.introduce(MemberId(5000), life(), true);
         assert!(matches!(refused, Err(Error::TooLarge { .. })));

@@ -49,6 +49,7 @@ impl<'d> Stopped<'d> {
     ) -> Result<(), E> {
         to.create_dir(to_dir)
             .context("create", || to.display(to_dir))?;
+
         let mut buffer = vec![0; COPY_BYTES];
         for name in self.disk.list(dir).map_err(Error::read(dir))? {
             let path = format!("{dir}/{name}");
@@ -56,13 +57,17 @@ impl<'d> Stopped<'d> {
             if self.disk.list(&path).is_ok() {
                 continue;
             }
-            let source = self.disk.open(&path, OpenMode::ReadOnly);
-            let source = source.map_err(Error::read(&path))?;
+
+            let source = self
+                .disk
+                .open(&path, OpenMode::ReadOnly)
+                .map_err(Error::read(&path))?;
             let to_path = format!("{to_dir}/{name}");
             let shown = || to.display(&to_path);
             let copy = to
                 .open(&to_path, OpenMode::CreateNew)
                 .context("create", shown)?;
+
             let mut offset = 0;
             while let count @ 1.. =
                 read_full(&*source, &mut buffer, offset).map_err(Error::read(&path))?
@@ -74,6 +79,7 @@ impl<'d> Stopped<'d> {
             }
             copy.sync_all().context("sync", shown)?;
         }
+
         Ok(to.sync_dir(to_dir).context("sync", || to.display(to_dir))?)
     }
 
@@ -90,9 +96,10 @@ impl<'d> Stopped<'d> {
     /// # Errors
     /// The reason why it has no usable entry, such as "is missing".
     pub fn read_log(&self, wal: &dyn Disk, dir: &str) -> Result<Recovered, String> {
-        let found = self.log_id(wal, dir);
-        let found = found.and_then(|id| load(wal, dir, id, true, OpenMode::ReadOnly));
-        let mut found = found.map_err(|error| format!("is unreadable ({error})"))?;
+        let mut found = self
+            .log_id(wal, dir)
+            .and_then(|id| load(wal, dir, id, true, OpenMode::ReadOnly))
+            .map_err(|error| format!("is unreadable ({error})"))?;
         if found.survey.segments.is_empty() {
             return Err("is missing".to_owned());
         }

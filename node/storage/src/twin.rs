@@ -63,6 +63,8 @@ impl<T: Small> Record<T> {
         self.owner.write(&mut bytes);
         self.generation.write(&mut bytes);
         self.content.write(&mut bytes);
+
+        // The checksum covers the length, so it is computed last.
         let length = u32::try_from(bytes.len() - HEADER_BYTES).expect("small records are small");
         bytes[12..16].copy_from_slice(&length.to_le_bytes());
         let crc = checksum(&bytes);
@@ -75,14 +77,18 @@ impl<T: Small> Record<T> {
         let header = bytes.first_chunk::<HEADER_BYTES>().ok_or(Flaw::Damaged)?;
         let [magic @ .., version, c0, c1, c2, c3, l0, l1, l2, l3] = *header;
         let length = u32::from_le_bytes([l0, l1, l2, l3]) as usize;
-        let bytes = bytes.get(..HEADER_BYTES.saturating_add(length));
-        let bytes = bytes.ok_or(Flaw::Damaged)?;
+        let bytes = bytes
+            .get(..HEADER_BYTES.saturating_add(length))
+            .ok_or(Flaw::Damaged)?;
+
+        // The checksum is verified first, so that a damaged version does not pass for a newer one.
         if magic != T::MAGIC || checksum(bytes) != u32::from_le_bytes([c0, c1, c2, c3]) {
             return Err(Flaw::Damaged);
         }
         if version > T::VERSION {
             return Err(Flaw::Newer(version));
         }
+
         let record = Reader::new(&bytes[HEADER_BYTES..], ITEMS_MAX).read_all();
         let (owner, (generation, content)) = record.map_err(|_| Flaw::Damaged)?;
         Ok(Self {
@@ -150,7 +156,7 @@ pub(crate) struct Twin<T> {
 }
 
 impl<T: Small> Twin<T> {
-    /// Creates a record in memory. The first [`Twin::write`] or [`Twin::mend`] stores it.
+    /// Creates a record in memory. The first [`Twin::write`] or [`Twin::repair`] stores it.
     pub(crate) fn new(disk: Arc<dyn Disk>, name: &str, owner: [u8; 16], content: T) -> Self {
         Self {
             disk,
@@ -187,7 +193,7 @@ impl<T: Small> Twin<T> {
     }
 
     /// Repairs any missing, damaged or outdated copy. Durable on return.
-    pub(crate) fn mend(&mut self) -> Result<(), Error> {
+    pub(crate) fn repair(&mut self) -> Result<(), Error> {
         match self.is_good {
             [true, true] => Ok(()),
             _ => self.put(&self.current.clone()),
@@ -196,21 +202,24 @@ impl<T: Small> Twin<T> {
 
     /// Reads both copies again, and repairs those that were written and have been damaged since.
     pub(crate) fn scrub(&mut self) -> Result<(), Error> {
+        // A difference indicates damage only if both copies were written successfully.
         let found = Found::<T>::read(&*self.disk, &self.name, None, OpenMode::ReadOnly);
         let Some(found) = found.ok().filter(|_| self.is_good == [true; 2]) else {
             return Ok(());
         };
+
         self.is_good = found.0.map(|copy| copy.as_ref() == Ok(&self.current));
         if self.is_good != [true; 2] {
             let file = self.disk.display(&self.name);
             tracing::warn!(file, "a copy of this file is damaged; rewriting it");
         }
-        self.mend()
+        self.repair()
     }
 
     /// Replaces the content. Durable on return. After an error, the disk holds the old or new
     /// content.
     pub(crate) fn write(&mut self, content: T) -> Result<(), Error> {
+        // The generation advances even if the write fails, because one copy may then have it.
         self.generation += 1;
         let record = Record {
             owner: self.current.owner,
@@ -229,10 +238,14 @@ impl<T: Small> Twin<T> {
         for number in [first, 1 - first] {
             let name = copy_name(&self.name, number);
             let shown = || self.disk.display(&name);
+
+            // If a step fails, this copy stays marked as bad.
             self.is_good[number] = false;
             if self.disk.exists(&name).context("look for", shown)? {
-                let file = self.disk.open(&name, OpenMode::Existing);
-                let file = file.context("open", shown)?;
+                let file = self
+                    .disk
+                    .open(&name, OpenMode::Existing)
+                    .context("open", shown)?;
                 overwrite(&*file, &bytes).context("write", shown)?;
                 file.sync().context("sync", shown)?;
             } else {
@@ -322,10 +335,12 @@ pub(crate) fn read(disk: &dyn Disk, name: &str, mode: OpenMode) -> Result<Option
     if !disk.exists(name).context("look for", shown)? {
         return Ok(None);
     }
+
     let file = disk.open(name, mode).context("open", shown)?;
     if mode == OpenMode::Existing {
         file.sync().context("sync", shown)?;
     }
+
     let read = || -> io::Result<Vec<u8>> {
         file.drop_cache(0, 0)?;
         let mut bytes = vec![0; file.len()?.min(FILE_BYTES_MAX) as usize];
@@ -362,6 +377,7 @@ pub(crate) fn create(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), Er
     file.set_len(0).context("write", shown)?;
     overwrite(&*file, bytes).context("write", shown)?;
     file.sync_all().context("sync", shown)?;
+
     disk.rename(&temporary, name).context("rename", shown)?;
     let dir = name.rsplit_once('/').map_or("", |(dir, _)| dir);
     disk.sync_dir(dir).context("sync", || disk.display(dir))
@@ -413,7 +429,7 @@ mod tests {
     fn state_file_from_another_data_directory_counts_as_damaged() {
         let disk = SimDisk::new(0);
         let mut other = Twin::new(disk.door(), NAME, [8; 16], Bytes::from_static(b"theirs"));
-        other.mend().unwrap();
+        other.repair().unwrap();
         assert_eq!(found(&disk).0, [Err(Flaw::Damaged), Err(Flaw::Damaged)]);
         assert!(!found(&disk).is_missing());
     }
@@ -457,7 +473,7 @@ mod tests {
             for second in 0..4 {
                 let disk = SimDisk::new(0);
                 let mut twin = Twin::new(disk.door(), NAME, OWNER, old.clone());
-                twin.mend().unwrap();
+                twin.repair().unwrap();
                 disk.stop_after(first);
                 assert!(twin.write(new.clone()).is_err());
                 // The process keeps running after the failed write, and then the power fails.
@@ -474,7 +490,7 @@ mod tests {
     fn existing_record_can_be_updated_on_a_full_disk() {
         let disk = SimDisk::new(0);
         let mut twin = Twin::new(disk.door(), NAME, OWNER, Bytes::from(vec![1; 200]));
-        twin.mend().unwrap();
+        twin.repair().unwrap();
         disk.set_full(true);
         for length in [200, 100, 220] {
             let new = Bytes::from(vec![2; length]);

@@ -19,6 +19,8 @@ pub(crate) fn read_around(file: &dyn File, buffer: &mut [u8], offset: u64) -> Ve
     if read(buffer, offset).is_ok() {
         return unreadable;
     }
+
+    // Read again block by block, so that only the blocks that fail again are lost.
     let end = offset + buffer.len() as u64;
     let mut start = offset;
     while start < end {

@@ -18,20 +18,20 @@ pub(super) fn visit_tail(
     visit: &mut dyn FnMut(Recovered<'_>, Location),
 ) -> Result<(), Error> {
     let mut scanner = segment.scan(HEADER_BYTES, end);
-    while let Some(found) = scanner.frame()? {
-        if found.header.kind != Kind::Mark {
-            let frame_len = u32::try_from(found.bytes.len()).expect("frames are below 4 GiB");
-            let at = Location::new(segment.id, found.offset, frame_len);
-            let record = seal::recovered(&found.header, found.body(), at);
-            let corrupt = || segment.corrupt(found.offset, "invalid record body");
-            visit(record.ok_or_else(corrupt)?, at);
+    while let Some(frame) = scanner.frame()? {
+        if frame.header.kind != Kind::Mark {
+            let frame_len = u32::try_from(frame.bytes.len()).expect("frames are below 4 GiB");
+            let location = Location::new(segment.id, frame.offset, frame_len);
+            let record = seal::recovered(&frame.header, frame.body(), location);
+            let corrupt = || segment.corrupt(frame.offset, "invalid record body");
+            visit(record.ok_or_else(corrupt)?, location);
         }
     }
     Ok(())
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct WholeTail {
+pub(super) struct IntactTail {
     pub mark: Option<AppliedMark>,
     pub end: u64,
     pub records: u64,
@@ -40,7 +40,7 @@ pub(super) struct WholeTail {
     pub torn_at: Option<u64>,
 }
 
-impl WholeTail {
+impl IntactTail {
     const EMPTY: Self = Self {
         mark: None,
         end: HEADER_BYTES,
@@ -56,15 +56,15 @@ pub(super) fn examine_tail(
     segment: &Opened<'_>,
     len: u64,
     proved: u64,
-) -> Result<WholeTail, Error> {
-    let mut tail = WholeTail::EMPTY;
+) -> Result<IntactTail, Error> {
+    let mut tail = IntactTail::EMPTY;
     read_batches(segment, len, proved, &mut tail)?;
     Ok(tail)
 }
 
 /// Finds the last complete batch before any damage in an unsealed segment.
-pub(super) fn intact_batches(segment: &Opened<'_>, len: u64) -> WholeTail {
-    let mut tail = WholeTail::EMPTY;
+pub(super) fn intact_batches(segment: &Opened<'_>, len: u64) -> IntactTail {
+    let mut tail = IntactTail::EMPTY;
     // An error concerns only what follows the batches in `tail`.
     _ = read_batches(segment, len.max(HEADER_BYTES), 0, &mut tail);
     tail
@@ -75,47 +75,52 @@ fn read_batches(
     segment: &Opened<'_>,
     len: u64,
     mut proved: u64,
-    tail: &mut WholeTail,
+    tail: &mut IntactTail,
 ) -> Result<(), Error> {
     let mut batch = Batch::default();
     let mut scanner = segment.scan_unsynced(HEADER_BYTES, len);
-    let bad = loop {
+
+    let defect = loop {
         match scanner.next()? {
             Step::End => break None,
             Step::Bad { what } => break Some(what),
-            Step::Frame(found) => match found.header.kind {
+            Step::Frame(frame) => match frame.header.kind {
                 Kind::Index | Kind::Chunks => {
                     mark!("history: a seal was interrupted");
                     // A footer is written only after all records before it are durable.
-                    proved = proved.max(found.offset);
+                    proved = proved.max(frame.offset);
                     break None;
                 }
                 Kind::Mark => {
-                    let mark = frame::decode_mark(found.body());
+                    let mark = frame::decode_mark(frame.body());
                     let Some(mark) = mark.filter(|mark| batch.is_ended_by(mark)) else {
-                        return Err(segment.corrupt(found.offset, "apply batch checksum mismatch"));
+                        return Err(segment.corrupt(frame.offset, "apply batch checksum mismatch"));
                     };
+
                     proved = proved.max(mark.synced);
-                    tail.mark = Some(mark.said);
-                    tail.end = found.offset + found.bytes.len() as u64;
+                    tail.mark = Some(mark.state);
+                    tail.end = frame.offset + frame.bytes.len() as u64;
                     tail.records += u64::from(batch.records);
                     tail.marks += 1;
                     batch = Batch::default();
                 }
-                _ => batch.add(found.header.body_crc),
+                _ => batch.add(frame.header.body_crc),
             },
         }
     };
+
+    // An invalid frame may be a torn write, unless the frames after it prove that it was synced.
     let position = scanner.position();
-    if bad.is_some() {
+    if defect.is_some() {
         tail.torn_at = Some(position);
         proved = proved.max(proof_beyond(&mut scanner)?);
     }
+
     // Syncs always end at a batch boundary. If the last complete batch ends before the offset known
     // to be durable, synced data is damaged or missing.
     if tail.end < proved {
         mark!("history: synced bytes are damaged");
-        let what = bad.unwrap_or("previously written data is missing");
+        let what = defect.unwrap_or("previously written data is missing");
         return Err(segment.corrupt(position, what));
     }
     Ok(())
@@ -126,11 +131,12 @@ fn read_batches(
 fn proof_beyond(scanner: &mut Scanner<'_>) -> Result<u64, Error> {
     let mut proved = 0;
     while scanner.resume()? {
-        while let Step::Frame(found) = scanner.next()? {
-            let body = found.body();
-            match found.header.kind {
+        while let Step::Frame(frame) = scanner.next()? {
+            let body = frame.body();
+            match frame.header.kind {
                 Kind::Mark => {
-                    proved = frame::decode_mark(body).map_or(proved, |m| proved.max(m.synced));
+                    proved =
+                        frame::decode_mark(body).map_or(proved, |mark| proved.max(mark.synced));
                 }
                 Kind::Index | Kind::Chunks => {
                     proved = seal::data_end(body).map_or(proved, |end| proved.max(end));

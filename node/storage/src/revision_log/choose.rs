@@ -39,29 +39,41 @@ pub(super) fn choose(shared: &Shared, manifest: &Manifest, compacted: u64) -> Ch
 /// Like [`choose`], but selects among all of `sealed`, even segments that a backup still needs.
 pub(super) fn choose_among(shared: &Shared, sealed: &[Listed], compacted: u64) -> Choice {
     let view = shared.view.read();
-    let weighed: Vec<Weight> = sealed
+    let weights: Vec<Weight> = sealed
         .iter()
         .map(|listed| Weight::of(listed, &view.segments[&listed.id], shared))
         .collect();
+
     // A rewrite may seal the active segment early. That small segment must not cause another one.
     let small_min = 2 + usize::from(shared.options.repairs);
+
+    // `floor` is the lowest `compacted_at` of the earlier segments, and `blocker` is the position
+    // of the segment that has it.
     let mut floor = u64::MAX;
     let mut blocker = None;
-    for (at, (listed, weight)) in sealed.iter().zip(&weighed).enumerate() {
+    for (at, (listed, weight)) in sealed.iter().zip(&weights).enumerate() {
         // Tombstones can be dropped once no earlier segment has the records that they hide.
-        let is_free = floor.min(compacted) >= listed.compacted_at;
-        let freed = if is_free { weight.hiding } else { 0 };
-        let neighbors = weighed.get(at..at + small_min);
-        let joins = neighbors.is_some_and(|all| all.iter().all(|it| it.is_small));
-        if weight.is_worth_rewriting(weight.dead + freed) || joins {
-            return Choice::Rewrite(at..extend(&weighed, at, shared.options.segment_bytes));
+        let can_drop_tombstones = floor.min(compacted) >= listed.compacted_at;
+        let freed = if can_drop_tombstones {
+            weight.hiding
+        } else {
+            0
+        };
+        let neighbors = weights.get(at..at + small_min);
+        let merges = neighbors.is_some_and(|all| all.iter().all(|it| it.is_small));
+        if weight.is_worth_rewriting(weight.dead + freed) || merges {
+            return Choice::Rewrite(at..extend(&weights, at, shared.options.segment_bytes));
         }
+
+        // The tombstones would be worth a rewrite, but an earlier segment may still have the puts
+        // that they hide. Check that segment first, unless it is damaged and cannot be read.
         if weight.is_worth_rewriting(weight.hiding)
             && floor < compacted
-            && blocker.is_none_or(|it: usize| !weighed[it].is_damaged)
+            && blocker.is_none_or(|blocker: usize| !weights[blocker].is_damaged)
         {
             return blocker.map_or(Choice::Nothing, Choice::Check);
         }
+
         if listed.compacted_at < floor {
             floor = listed.compacted_at;
             blocker = Some(at);
@@ -71,13 +83,13 @@ pub(super) fn choose_among(shared: &Shared, sealed: &[Listed], compacted: u64) -
 }
 
 /// Returns the end of the range of segments to rewrite together, starting at `at`. Later segments
-/// are added if they are small or worth rewriting, while the live data fits in `full` bytes.
-fn extend(weighed: &[Weight], at: usize, full: u64) -> usize {
-    let mut live = weighed[at].live();
+/// are added if they are small or worth rewriting, while the live data fits in `segment_bytes`.
+fn extend(weights: &[Weight], at: usize, segment_bytes: u64) -> usize {
+    let mut live = weights[at].live();
     let mut end = at + 1;
-    while let Some(next) = weighed.get(end) {
+    while let Some(next) = weights.get(end) {
         live += next.live();
-        if live > full || !(next.is_small || next.is_worth_rewriting(next.dead)) {
+        if live > segment_bytes || !(next.is_small || next.is_worth_rewriting(next.dead)) {
             break;
         }
         end += 1;
@@ -105,10 +117,12 @@ impl Weight {
             .hiding
             .load(Ordering::Relaxed)
             .min(listed.len - dead);
+
         // A damaged segment cannot be read, and must not keep the others from being rewritten.
         let is_damaged = shared.options.repairs && shared.damage.contains(listed.id);
         let is_small =
             !is_damaged && listed.len - dead < shared.options.segment_bytes / SMALL_SHARE;
+
         Self {
             len: listed.len,
             dead,

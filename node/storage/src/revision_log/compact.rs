@@ -116,21 +116,26 @@ impl Compactor {
             .inspect_err(|error| self.shared.note_unreadable(error))
     }
 
+    /// Deletes unused files, and then does the next step of a rewrite: starts one, copies records,
+    /// or seals the new segment and swaps it in.
     fn work(&mut self, budget_bytes: u64, index: &mut KeyIndex<'_>) -> Result<Compacted, Error> {
         self.shared.check()?;
         self.reclaim()?;
+
         let Some(run) = &mut self.run else {
             return self.begin(index);
         };
         if self.is_paused {
             return Ok(Compacted::Waiting);
         }
+
         if !run.is_read() {
             let copied = run.copy(&self.shared, budget_bytes, index);
             return copied
                 .map(|()| Compacted::Worked)
                 .map_err(|error| self.abort(error));
         }
+
         if !run.keeps_all {
             // Before dropping records, wait until the compactions that obsoleted them are durable.
             let progress = self.shared.progress.lock();
@@ -138,9 +143,12 @@ impl Compactor {
                 return Ok(Compacted::Waiting);
             }
         }
+
+        // The sealed segments must remain a complete state without the active one (`replay.rs`).
         if self.shared.waits_for_seal(run.superseding) {
             return Ok(Compacted::Waiting);
         }
+
         let sealed = run.seal(&self.shared);
         let len = sealed.map_err(|error| self.abort(error))?;
         let mut run = self
@@ -150,6 +158,7 @@ impl Compactor {
         match self.replace(&mut run, len, index) {
             Ok(()) => Ok(Compacted::Worked),
             Err(error) if error.is_full_disk() => {
+                // The manifest is unchanged. Put the run back, so that `abort` removes its file.
                 self.run = Some(run);
                 Err(self.abort(error))
             }
@@ -161,7 +170,7 @@ impl Compactor {
 
     /// Deletes the files of replaced segments that no reader can still be using.
     fn reclaim(&self) -> Result<(), Error> {
-        let mut gone = Vec::new();
+        let mut unpinned = Vec::new();
         {
             let mut view = self.shared.view.write();
             // Delete in order of replacement: an old reader may also need segments replaced later.
@@ -171,18 +180,23 @@ impl Compactor {
                 .is_some_and(|(epoch, _)| Arc::strong_count(epoch) == 1)
             {
                 let (_, ids) = view.retired.pop_front().expect("it was looked at above");
-                gone.extend(ids.iter().filter_map(|id| view.segments.remove(id)));
+                unpinned.extend(ids.iter().filter_map(|id| view.segments.remove(id)));
             }
         }
-        for segment in gone {
+
+        // Delete the files only now, because the `view` lock must not be held during I/O.
+        for segment in unpinned {
             self.shared.handles.close(segment.id);
-            let removed = self.shared.disk.remove(&segment.path);
             // A leftover file is harmless. It is not listed, so the next start removes it.
-            removed.map_err(|e| aborted(Error::write("remove", &segment.path)(e)))?;
+            self.shared
+                .disk
+                .remove(&segment.path)
+                .map_err(|error| aborted(Error::write("remove", &segment.path)(error)))?;
         }
         Ok(())
     }
 
+    /// Chooses the segments to rewrite, and creates the output file. A repair takes precedence.
     fn begin(&mut self, index: &KeyIndex<'_>) -> Result<Compacted, Error> {
         let manifest = self.shared.manifest.lock().clone();
         let mut sealed = manifest.sealed().iter().enumerate();
@@ -194,12 +208,15 @@ impl Compactor {
             None => choose(&self.shared, &manifest, index.compacted),
         };
         self.has_work = choice != Choice::Nothing;
+
         let range = match choice {
             Choice::Nothing => return Ok(Compacted::Idle),
             _ if self.is_paused => return Ok(Compacted::Waiting),
             Choice::Rewrite(range) => range,
             Choice::Check(at) => {
                 let listed = manifest.segments[at];
+                // If the segment has no obsolete put, it can stop blocking later tombstones without
+                // a rewrite.
                 if self.is_free_of_dead(&listed, index)? {
                     self.note_compacted_at(&listed, index.compacted);
                     return Ok(Compacted::Worked);
@@ -210,10 +227,13 @@ impl Compactor {
         if !self.has_room(&manifest.segments[range.clone()])? {
             return Ok(Compacted::Waiting);
         }
+
+        // A tombstone can be dropped only if every earlier segment was compacted past it.
         let floor = manifest.segments[..range.start]
             .iter()
-            .map(|s| s.compacted_at)
+            .map(|listed| listed.compacted_at)
             .min();
+
         let id = self.shared.allocate_segment();
         let nonce = segment::nonce(self.shared.options.identity, id);
         let path = segment::path(&self.shared.dir, id);
@@ -223,12 +243,15 @@ impl Compactor {
             let _ = self.shared.disk.remove(&path);
             aborted(error)
         })?;
+
         let inputs = manifest.segments[range].to_vec();
         let floor = floor.unwrap_or(u64::MAX).min(index.compacted);
         let output = Output::new(file, path, id, nonce);
         let run = self
             .run
             .insert(Run::new(inputs, floor, index.compacted, output));
+
+        // A repair copies obsolete records too, so the segment's `compacted_at` must not advance.
         if let Some((_, survey)) = repair {
             run.survey = Some(survey);
             run.keeps_all = true;
@@ -256,14 +279,15 @@ impl Compactor {
         let file = recover::open_listed(disk, &path, listed, OpenMode::ReadOnly)?;
         let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
         let trailer = segment::sealed_trailer(&opened, listed.len)?;
-        let mut free = true;
-        seal::visit_index(&opened, &trailer, &mut |found, _| {
+
+        let mut are_all_live = true;
+        seal::visit_index(&opened, &trailer, &mut |record, _| {
             // Ignore tombstones, because an obsolete one cannot make a key reappear.
-            if let Recovered::Put { key, mod_rev, .. } = found {
-                free = free && (index.is_live)(key, mod_rev);
+            if let Recovered::Put { key, mod_rev, .. } = record {
+                are_all_live = are_all_live && (index.is_live)(key, mod_rev);
             }
         })?;
-        Ok(free)
+        Ok(are_all_live)
     }
 
     /// Records that a segment has nothing that is obsolete at revision `compacted`. The next
@@ -273,7 +297,7 @@ impl Compactor {
         if let Some(entry) = manifest
             .segments
             .iter_mut()
-            .find(|s| s.nonce == listed.nonce)
+            .find(|entry| entry.nonce == listed.nonce)
         {
             entry.compacted_at = entry.compacted_at.max(compacted);
         }
@@ -301,20 +325,23 @@ impl Compactor {
         let shared = &*self.shared;
         let id = run.output.id;
         let nonce = run.output.nonce;
-        let ids: Vec<u32> = run.inputs.iter().map(|listed| listed.id).collect();
-        let keep = {
+        let input_ids: Vec<u32> = run.inputs.iter().map(|listed| listed.id).collect();
+
+        let keeps_output = {
             let mut manifest = shared.manifest.lock();
             let first = manifest
                 .segments
                 .iter()
-                .position(|s| s.nonce == run.inputs[0].nonce);
-            let first = first.expect("only the compactor takes segments out of the manifest");
+                .position(|listed| listed.nonce == run.inputs[0].nonce)
+                .expect("only the compactor takes segments out of the manifest");
             let range = first..first + run.inputs.len();
+
             // Omit an empty new segment, unless the log needs it to record the last applied state.
             let is_followed = range.end < manifest.sealed().len()
                 || !manifest.is_replayable
                     && shared.synced_bytes(manifest.active().id) > HEADER_BYTES;
-            let keep = !run.keeps_nothing() || !is_followed;
+            let keeps_output = !run.keeps_nothing() || !is_followed;
+
             let listed = Listed {
                 id,
                 nonce,
@@ -322,35 +349,46 @@ impl Compactor {
                 compacted_at: run.compacted,
             };
             manifest.update(shared.disk.as_ref(), &shared.dir, |manifest| {
+                // If the swap did not wait for the seal, as on a full disk, the active segment can
+                // no longer be rebuilt from the WAL.
                 manifest.is_replayable &= run.superseding < manifest.active().id;
-                manifest.segments.splice(range, keep.then_some(listed));
+                manifest
+                    .segments
+                    .splice(range, keeps_output.then_some(listed));
                 manifest.next_segment = shared.next_segment.load(Ordering::Acquire);
             })?;
+
             let mut view = shared.view.write();
             // Retire the old segments, so that they stop counting toward the log's size.
-            ids.iter()
+            input_ids
+                .iter()
                 .filter_map(|id| view.segments.get(id))
                 .for_each(|segment| segment.retire());
-            if keep {
+            if keeps_output {
                 let segment = Segment::new(&shared.dir, id, nonce, len).ending_with(run.mark);
                 view.segments.insert(id, Arc::new(segment));
             }
-            keep
+            keeps_output
         };
-        if keep {
+
+        if keeps_output {
             run.relocate(shared, len, index)?;
         } else {
             // If the file cannot be removed here, the next startup removes it.
             let _ = shared.disk.remove(&run.output.path);
         }
         run.forget_rows(shared);
-        for segment in ids.iter().filter(|id| shared.damage.remove(**id)) {
+
+        for segment in input_ids.iter().filter(|id| shared.damage.remove(**id)) {
             mark!("history: a damaged segment is rewritten");
             tracing::info!(segment, "repaired a segment of the revision log");
         }
+
+        // Start a new epoch only after the relocation. A reader that acquires its pin from now on
+        // finds only the new locations.
         let mut view = shared.view.write();
         let epoch = std::mem::replace(&mut view.epoch, Arc::new(()));
-        view.retired.push_back((epoch, ids));
+        view.retired.push_back((epoch, input_ids));
         Ok(())
     }
 }

@@ -51,11 +51,13 @@ impl RevisionLog {
             }
             _ => return self.append(record),
         };
+
         mark!("history: a copy is buffered without its value");
         let location = self.encode(record);
         let head = Bytes::copy_from_slice(&self.frame[..head_bytes]);
         self.frame.clear();
         self.end = location.end();
+
         let tail = &mut self.shared.view.write().tail;
         // Refer to the original of a copy, so that rebuilding a frame takes only one read.
         let source = tail.source_of(source.location).unwrap_or(source);
@@ -70,8 +72,10 @@ impl Shared {
         let Some(source) = &chunk.source else {
             return Ok(chunk.bytes);
         };
-        let original = self.read_verified(source.location);
-        let original = original.inspect_err(|error| self.note_unreadable(error))?;
+        let original = self
+            .read_verified(source.location)
+            .inspect_err(|error| self.note_unreadable(error))?;
+
         let mut frame = Vec::with_capacity(chunk.len as usize);
         frame.extend_from_slice(&chunk.bytes);
         frame.extend_from_slice(&original.value());

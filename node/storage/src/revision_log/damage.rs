@@ -124,6 +124,8 @@ impl Damage {
     /// Returns the survey of a damaged segment if it has every record that `index` still needs.
     pub fn rewritable(&self, segment: u32, index: &KeyIndex<'_>) -> Option<Arc<Survey>> {
         let survey = self.survey(segment)?;
+
+        // A lost value that the key index no longer holds does not have to be supplied.
         for lost in &survey.lost {
             if WantedValue::of(lost)
                 .is_some_and(|wanted| !(index.is_live)(&wanted.key, wanted.revision))
@@ -131,6 +133,7 @@ impl Damage {
                 lost.is_obsolete.store(true, Ordering::Release);
             }
         }
+
         is_complete(&survey).then_some(survey)
     }
 }
@@ -158,11 +161,13 @@ impl LogReader {
     pub fn survey_damage(&self) -> Needs {
         let _pin = self.pin();
         let damaged = self.damaged_segments();
-        let listed = self.shared.manifest.lock().segments.clone();
+        let segments = self.shared.manifest.lock().segments.clone();
+
         let mut needs = Needs::default();
         let mut lost_bytes = 0;
         for id in damaged {
-            match listed.iter().find(|it| it.id == id) {
+            match segments.iter().find(|it| it.id == id) {
+                // The segment is no longer part of the log.
                 None => _ = self.shared.damage.remove(id),
                 Some(active) if active.len == 0 => needs.replay = true,
                 Some(sealed) => {
@@ -182,21 +187,27 @@ impl LogReader {
         needs
     }
 
+    /// Surveys a damaged segment, unless its last survey needs no more values. Returns `None` if
+    /// the file cannot be opened, or if the survey cannot account for every record.
     fn survey_again(&self, listed: &Listed) -> Option<Arc<Survey>> {
         let shared = &self.shared;
         let earlier = shared.damage.survey(listed.id);
         if earlier.as_deref().is_some_and(is_complete) {
             return earlier;
         }
+
         let path = segment::path(&shared.dir, listed.id);
         let file = shared.disk.open(&path, OpenMode::ReadOnly).ok()?;
         let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
         let mut survey = Survey::of_damaged(&opened, listed).ok()?;
+
+        // Keep the values that were supplied to the earlier survey.
         for lost in &mut survey.lost {
             if let Some(known) = earlier.as_ref().and_then(|it| it.lost_at(lost.location)) {
                 *lost = Arc::clone(known);
             }
         }
+
         let survey = Arc::new(survey);
         shared
             .damage

@@ -51,17 +51,21 @@ impl Defragmentation {
         let _pin = LogReader::new(Arc::clone(&self.shared)).pin();
         let manifest = shared.manifest.lock().clone();
         let active = Arc::clone(&shared.view.read().segments[&manifest.active().id]);
+
         if can_mark && shared.seals_early(&active, active.len.load(Ordering::Relaxed)) {
             return Some(Pending::Mark);
         }
         if choose(shared, &manifest, pruned) != Choice::Nothing {
             return Some(Pending::Rewrite);
         }
+
+        // Any remaining work is held for the backup. The last sealed segment is always held, so
+        // stop waiting for that one after `seal_once`.
         let sealed = manifest.sealed();
-        let wanted = &sealed[..sealed
+        let candidates = &sealed[..sealed
             .len()
             .saturating_sub(self.has_sealed.load(Ordering::Relaxed).into())];
-        (can_mark && choose_among(shared, wanted, pruned) != Choice::Nothing)
+        (can_mark && choose_among(shared, candidates, pruned) != Choice::Nothing)
             .then_some(Pending::Backup)
     }
 

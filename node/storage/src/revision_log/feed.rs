@@ -98,32 +98,36 @@ impl LogReader {
     pub fn seek(&self, index: LogIndex) -> Result<Option<Place>, Error> {
         let _pin = self.pin();
         let segments = self.shared.manifest.lock().segments.clone();
+
         // A log starts with the empty state, unless it came from a snapshot or was rewritten.
-        let mut found = AppliedMark::default();
+        let mut preceding = AppliedMark::default();
         for listed in &segments {
+            // Skip the sealed segments that end at or before `index`.
             let last_mark = self.shared.last_mark(listed.id);
             if let Some(mark) =
                 last_mark.filter(|mark| listed.len > 0 && mark.applied.index <= index)
             {
-                found = mark;
+                preceding = mark;
                 continue;
             }
-            let mut found = Place {
+
+            // The boundary is this segment's start, or its last mark that is not after `index`.
+            let mut boundary = Place {
                 nonce: listed.nonce,
                 offset: HEADER_BYTES,
-                mark: found,
+                mark: preceding,
             };
             let _ = scan(&self.shared, listed, HEADER_BYTES, &mut |fed| {
                 match fed {
                     Fed::Mark(place) if place.mark.applied.index > index => {
                         return ControlFlow::Break(());
                     }
-                    Fed::Mark(place) => found = place,
+                    Fed::Mark(place) => boundary = place,
                     Fed::Record(..) => {}
                 }
                 ControlFlow::Continue(())
             })?;
-            return Ok(Some(found));
+            return Ok(Some(boundary));
         }
         Ok(None)
     }
@@ -140,6 +144,7 @@ impl LogReader {
         let Some(first) = segments.iter().position(|it| it.nonce == from.nonce) else {
             return Ok(false);
         };
+
         let mut offset = from.offset;
         for listed in &segments[first..] {
             if scan(&self.shared, listed, offset, visit)?.is_break() {
@@ -162,33 +167,36 @@ fn scan(
     if from >= synced {
         return Ok(ControlFlow::Continue(()));
     }
+
     let mut read = || {
         let path = segment::path(&shared.dir, listed.id);
         let file = recover::open_listed(shared.disk.as_ref(), &path, listed, OpenMode::ReadOnly)?;
         let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
         let mut scanner = opened.scan(from, synced);
-        while let Some(found) = scanner.frame()? {
-            let header = found.header;
-            let body = found.body();
+        while let Some(frame) = scanner.frame()? {
+            let header = frame.header;
+            let body = frame.body();
             let fed = match header.kind {
                 Kind::Index | Kind::Chunks => break,
                 Kind::Mark => frame::decode_mark(body).map(|mark| {
                     Fed::Mark(Place {
                         nonce: listed.nonce,
-                        offset: found.offset + found.bytes.len() as u64,
-                        mark: mark.said,
+                        offset: frame.offset + frame.bytes.len() as u64,
+                        mark: mark.state,
                     })
                 }),
                 _ => frame::decode_record(&header, body)
                     .map(|record| Fed::Record(record, Packed { header, body })),
             };
-            let fed = fed.ok_or_else(|| opened.corrupt(found.offset, "invalid record body"))?;
+            let fed = fed.ok_or_else(|| opened.corrupt(frame.offset, "invalid record body"))?;
+
             if visit(fed).is_break() {
                 return Ok(ControlFlow::Break(()));
             }
         }
         Ok(ControlFlow::Continue(()))
     };
+
     read().inspect_err(|error| {
         // Do not report damage after the log has stopped: a new log may have replaced its files.
         if !shared.progress.lock().stop {

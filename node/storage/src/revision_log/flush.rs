@@ -75,10 +75,12 @@ fn wait_for_work(shared: &Shared) -> bool {
         shared.wake.wait(&mut progress);
     }
     progress.idle = false;
+
     let delay = Duration::from_millis(shared.options.flush_delay_ms);
     if !progress.stop && !progress.hurry {
         shared.wake.wait_for(&mut progress, delay);
     }
+
     progress.hurry = false;
     progress.stop
 }
@@ -88,20 +90,22 @@ impl Progress {
     fn has_due(&self) -> bool {
         self.marks
             .front()
-            .is_some_and(|mark| mark.said.applied.index <= self.allowed)
+            .is_some_and(|mark| mark.state.applied.index <= self.allowed)
     }
 
     /// Returns the end of the last batch in `segment` that the WAL already covers.
     fn due(&self, segment: u32) -> Option<MarkPoint> {
-        let of_segment = self.marks.iter().take_while(|mark| mark.segment == segment);
-        of_segment
-            .take_while(|mark| mark.said.applied.index <= self.allowed)
+        self.marks
+            .iter()
+            .take_while(|mark| mark.segment == segment)
+            .take_while(|mark| mark.state.applied.index <= self.allowed)
             .last()
             .copied()
     }
 }
 
 impl Flush {
+    /// Writes and syncs the batches that are due, and seals the segment if the last one ends it.
     fn step(&mut self, shared: &Shared) -> Result<Flushed, Error> {
         let Some(mark) = shared.progress.lock().due(self.id) else {
             return Ok(Flushed::Idle);
@@ -109,12 +113,14 @@ impl Flush {
         if !self.has_room(shared, &mark)? {
             return Ok(Flushed::NoRoom);
         }
+
         shared.lacks_room.store(false, Ordering::Relaxed);
         match self.write_up_to(shared, &mark) {
             Err(error) if error.is_full_disk() => return self.undo_write(shared),
             written => written?,
         }
         self.note_synced(shared, &mark)?;
+
         if let Some(next) = mark.next {
             match self.roll(shared, mark.end, next) {
                 // Nothing more is written until the owner has rebuilt this segment.
@@ -129,11 +135,13 @@ impl Flush {
                 }
                 rolled => rolled?,
             }
+
             let mut progress = shared.progress.lock();
             progress.active = next;
-            progress.sealed = mark.said.applied.index;
+            progress.sealed = mark.state.applied.index;
             progress.sealed_compaction = mark.compacted;
         }
+
         self.has_warned = false;
         Ok(Flushed::Worked)
     }
@@ -146,10 +154,13 @@ impl Flush {
                 "the revision log is waiting for free disk space. Enlarge the volume or free space on it"
             );
         }
+
         let path = segment::path(&shared.dir, self.id);
-        let cut = self.file.set_len(self.written);
-        cut.map_err(Error::write("cut", &path))?;
+        self.file
+            .set_len(self.written)
+            .map_err(Error::write("cut", &path))?;
         self.file.sync().map_err(Error::write("sync", &path))?;
+
         shared.lacks_room.store(true, Ordering::Relaxed);
         Ok(Flushed::NoRoom)
     }
@@ -158,24 +169,28 @@ impl Flush {
     /// the segment ends there. This check keeps some space free for small files.
     fn has_room(&self, shared: &Shared, mark: &MarkPoint) -> Result<bool, Error> {
         // Assume that the footer index is as large as the segment's records, which is the maximum.
-        let index = mark.next.map_or(0, |_| mark.end);
-        let bytes = mark.end - self.written + index;
+        let index_bytes = mark.next.map_or(0, |_| mark.end);
+        let bytes = mark.end - self.written + index_bytes;
         has_room(shared.disk.as_ref(), bytes).map_err(Error::read(&shared.dir))
     }
 
+    /// Writes the tail's frames up to `mark` to the segment, and syncs it.
     fn write_up_to(&mut self, shared: &Shared, mark: &MarkPoint) -> Result<(), Error> {
         let path = segment::path(&shared.dir, self.id);
+        // The chunks are shared, so that the `view` lock is released before any I/O.
         let chunks = shared
             .view
             .write()
             .tail
             .share(self.id, self.written, mark.end);
+
         let mut end = self.written;
         for chunk in chunks {
             assert!(chunk.start == end, "the tail has a gap at {end}");
             let bytes = shared.bytes_of(chunk)?;
-            let write = self.file.write_all_at(&bytes, end);
-            write.map_err(Error::write("write", &path))?;
+            self.file
+                .write_all_at(&bytes, end)
+                .map_err(Error::write("write", &path))?;
             end += bytes.len() as u64;
         }
         assert!(
@@ -183,11 +198,14 @@ impl Flush {
             "the tail ends before its mark at {}",
             mark.end
         );
+
         self.file.sync().map_err(Error::write("sync", &path))?;
         self.written = end;
         Ok(())
     }
 
+    /// Publishes that the batches up to `mark` are durable: frees their memory, removes them from
+    /// the queue, and advances the watermark.
     fn note_synced(&mut self, shared: &Shared, mark: &MarkPoint) -> Result<(), Error> {
         {
             let mut view = shared.view.write();
@@ -196,20 +214,22 @@ impl Flush {
             segment.synced.store(mark.end, Ordering::Release);
             view.tail.release(self.id, mark.end);
         }
+
         {
             let mut progress = shared.progress.lock();
-            let at = (mark.segment, mark.end);
+            let synced_to = (mark.segment, mark.end);
             while progress
                 .marks
                 .front()
-                .is_some_and(|m| (m.segment, m.end) <= at)
+                .is_some_and(|queued| (queued.segment, queued.end) <= synced_to)
             {
                 progress.marks.pop_front();
             }
-            progress.synced = mark.said;
+            progress.synced = mark.state;
             progress.synced_compaction = mark.compacted;
             progress.synced_revision = mark.revision;
         }
+
         let nonce = self.nonce;
         let end = mark.end;
         self.watermark.write(Durable { nonce, end })
@@ -222,11 +242,14 @@ impl Flush {
         let path = segment::path(&shared.dir, self.id);
         let opened = Opened::new(self.file.as_ref(), &path, self.id, self.nonce);
         let len = seal_or_read_again(&opened, data_end)?;
+
+        // The new file must be durable before the manifest lists it.
         let nonce = segment::nonce(shared.options.identity, next);
         let new_path = segment::path(&shared.dir, next);
         let file = segment::create(disk, &new_path, next, nonce)?;
         disk.sync_dir(&shared.dir)
             .map_err(Error::write("sync", &shared.dir))?;
+
         shared
             .manifest
             .lock()
@@ -240,7 +263,9 @@ impl Flush {
                     "the manifest ends with segment {}",
                     sealed.id
                 );
+
                 sealed.len = len;
+                // All records that superseded a dropped one are sealed now (`replay.rs`).
                 manifest.is_replayable = shared.options.repairs;
                 manifest.segments.push(Listed {
                     id: next,
@@ -250,6 +275,8 @@ impl Flush {
                 });
                 manifest.next_segment = shared.next_segment.load(Ordering::Acquire);
             })?;
+
+        // Switch only now, so that the flusher still refers to the old segment after an error.
         shared.view.read().segments[&self.id]
             .len
             .store(len, Ordering::Release);
@@ -267,8 +294,10 @@ fn seal_or_read_again(segment: &Opened<'_>, data_end: u64) -> Result<u64, Error>
     let sealed = match seal::seal(segment, data_end, IndexSyncs::Once) {
         Err(error) if !error.is_fatal() => {
             tracing::warn!(%error, "cannot read back a revision log segment to seal it; retrying");
-            let dropped = segment.file.drop_cache(0, 0);
-            dropped.map_err(Error::read(segment.path))?;
+            segment
+                .file
+                .drop_cache(0, 0)
+                .map_err(Error::read(segment.path))?;
             seal::seal(segment, data_end, IndexSyncs::Once)
         }
         sealed => sealed,

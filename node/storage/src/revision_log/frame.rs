@@ -90,7 +90,7 @@ impl Header {
 /// The on-disk marker that ends an apply batch: the applied state, and the batch's checksum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Mark {
-    pub said: AppliedMark,
+    pub state: AppliedMark,
     /// The offset up to which this segment was durable when the batch ended (W2).
     pub synced: u64,
     pub records: u32,
@@ -121,15 +121,18 @@ pub(super) fn encode(
     kind: Kind,
     fill: impl FnOnce(&mut Vec<u8>),
 ) -> u32 {
+    // Reserve the header. It needs the body's length and checksum, so it is filled in last.
     let start = out.len();
     out.resize(start + HEADER_BYTES, 0);
     fill(out);
+
     let body_len = out.len() - start - HEADER_BYTES;
     assert!(
         body_len <= BODY_BYTES_MAX,
         "a record of {body_len} bytes exceeds every limit"
     );
     out.resize(start + HEADER_BYTES + padded(body_len), 0);
+
     let body_len = u32::try_from(body_len).expect("BODY_BYTES_MAX fits 32 bits");
     seal_frame(&mut out[start..], nonce, offset, kind, body_len)
 }
@@ -156,6 +159,7 @@ pub(super) fn decode_header(bytes: &[u8], nonce: u64, offset: u64) -> Option<Hea
     if header[13..] != [0, 0, 0] || body_len as usize > BODY_BYTES_MAX {
         return None;
     }
+
     let crc = crc32c_append(seed(nonce, offset), &header[4..]);
     (crc == u32_at(header, 0)).then(|| Header {
         kind,
@@ -297,7 +301,7 @@ pub(super) fn decode_put(body: &[u8]) -> Option<Record<'_>> {
 
 pub(super) fn encode_mark(out: &mut Vec<u8>, nonce: u64, at: u64, mark: &Mark) {
     encode(out, nonce, at, Kind::Mark, |body| {
-        encode_applied(body, &mark.said);
+        encode_applied(body, &mark.state);
         body.extend_from_slice(&mark.synced.to_le_bytes());
         body.extend_from_slice(&mark.records.to_le_bytes());
         body.extend_from_slice(&mark.batch_crc.to_le_bytes());
@@ -306,7 +310,7 @@ pub(super) fn encode_mark(out: &mut Vec<u8>, nonce: u64, at: u64, mark: &Mark) {
 
 pub(super) fn decode_mark(body: &[u8]) -> Option<Mark> {
     (body.len() == MARK_BYTES).then(|| Mark {
-        said: decode_applied(body).expect("the length was checked"),
+        state: decode_applied(body).expect("the length was checked"),
         synced: u64_at(body, 32),
         records: u32_at(body, 40),
         batch_crc: u32_at(body, 44),
@@ -315,11 +319,11 @@ pub(super) fn decode_mark(body: &[u8]) -> Option<Mark> {
 
 pub(super) const APPLIED_BYTES: usize = 32;
 
-pub(super) fn encode_applied(out: &mut Vec<u8>, said: &AppliedMark) {
-    out.extend_from_slice(&said.applied.term.0.to_le_bytes());
-    out.extend_from_slice(&said.applied.index.0.to_le_bytes());
-    out.extend_from_slice(&said.membership_index.0.to_le_bytes());
-    out.extend_from_slice(&said.digest.to_le_bytes());
+pub(super) fn encode_applied(out: &mut Vec<u8>, state: &AppliedMark) {
+    out.extend_from_slice(&state.applied.term.0.to_le_bytes());
+    out.extend_from_slice(&state.applied.index.0.to_le_bytes());
+    out.extend_from_slice(&state.membership_index.0.to_le_bytes());
+    out.extend_from_slice(&state.digest.to_le_bytes());
 }
 
 pub(super) fn decode_applied(bytes: &[u8]) -> Option<AppliedMark> {

@@ -57,12 +57,13 @@ impl Hold {
     pub(super) fn free_segments(&self, shared: &Shared, sealed: &[Listed]) -> usize {
         let space = shared.disk.space();
         let is_tight = space.is_ok_and(|space| is_short(space, reserve_bytes(space.total_bytes)));
-        let archived = match is_tight || shared.sizes().total > self.total_bytes_max() {
+        let released = match is_tight || shared.sizes().total > self.total_bytes_max() {
             true => sealed.len(),
             false => archived_segments(shared, sealed, self.archived()),
         };
+
         // Protect the last backed-up segment too, because the backup may resume reading in it.
-        archived.saturating_sub(1)
+        released.saturating_sub(1)
     }
 }
 

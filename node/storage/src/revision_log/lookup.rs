@@ -22,36 +22,45 @@ pub fn find_values(
     let heads = heads.iter().filter(|head| head.len() >= PUT_FIXED_BYTES);
     let mut wanted = BTreeSet::from_iter(heads.map(|head| &**head));
     let mut found = Vec::new();
-    let mut bytes = 0;
+    let mut found_bytes = 0;
+
     let mut search = |path: &str, nonce: Option<u64>| {
         let file = disk.open(path, OpenMode::ReadOnly).ok()?;
         let len = file.len().ok().filter(|len| *len > segment::HEADER_BYTES)?;
         let nonce = nonce.or_else(|| Some(segment::read_header(&*file, path, 0).ok()?.1))?;
         let opened = Opened::new(&*file, path, 0, nonce);
+
+        // Skip a sealed segment that has none of the wanted revisions. A head starts with its
+        // revision.
         let trailer = segment::read_trailer(&opened, len).ok().flatten();
         let (low, high) = trailer.map_or((0, u64::MAX), |trailer| trailer.revisions);
-        let is_here = |head: &&[u8]| (low..=high).contains(&u64_at(head, 0));
-        if bytes >= bytes_max || !wanted.iter().any(is_here) {
+        let may_be_here = |head: &&[u8]| (low..=high).contains(&u64_at(head, 0));
+        if found_bytes >= bytes_max || !wanted.iter().any(may_be_here) {
             return None;
         }
+
         let visited = opened.visit_intact(len, &mut |frame| {
             let body = frame.body();
             if frame.header.kind == Kind::Put
-                && bytes < bytes_max
+                && found_bytes < bytes_max
                 && let Some(head_len) = seal::item_len(Kind::Put, frame.header.body_len, body)
                 && body.get(..head_len).is_some_and(|head| wanted.remove(head))
             {
-                bytes += body.len();
+                found_bytes += body.len();
                 found.push(body.into());
             }
         });
         visited.ok()
     };
+
     for place in places {
+        // A place that cannot be listed is searched as a single segment.
         let Ok(names) = disk.list(place) else {
             search(place, None);
             continue;
         };
+
+        // Prefer the manifest's nonce, because the segment's header may be damaged.
         let manifest = Manifest::read(disk, place)
             .ok()
             .flatten()

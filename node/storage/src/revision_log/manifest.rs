@@ -53,6 +53,7 @@ pub(super) fn path(dir: &str) -> String {
 }
 
 impl Manifest {
+    /// Reads the manifest. If it is missing or damaged, falls back to a current copy.
     pub fn read(disk: &dyn Disk, dir: &str) -> Result<Option<Self>, Error> {
         match Self::read_file(disk, &path(dir)) {
             Err(error) if error.is_damage() && !is_misplaced(&error) => {
@@ -63,6 +64,7 @@ impl Manifest {
         }
     }
 
+    /// Returns the manifest's copy, if it lists exactly the segment files that exist.
     fn current_copy(disk: &dyn Disk, dir: &str) -> Option<Self> {
         let copy = Self::read_file(disk, &format!("{dir}/{COPY}")).ok()??;
         let names = disk.list(dir).ok()?;
@@ -84,6 +86,7 @@ impl Manifest {
         self.generation += 1;
         let bytes = self.encode();
         replace_file(disk, dir, "MANIFEST", &bytes)?;
+
         if !self.is_replayable {
             return Ok(());
         }
@@ -114,6 +117,7 @@ impl Manifest {
             Some(installed) => (installed.mark, installed.meta.as_slice()),
             None => (AppliedMark::default(), &[][..]),
         };
+
         let mut out = Vec::with_capacity(FIXED_BYTES + meta.len() + self.segments.len() * 32 + 4);
         out.extend_from_slice(&MAGIC);
         out.extend_from_slice(&FORMAT.to_le_bytes());
@@ -125,6 +129,7 @@ impl Manifest {
         out.extend_from_slice(&count(meta.len()).to_le_bytes());
         out.extend_from_slice(&[0; 4]);
         frame::encode_applied(&mut out, &mark);
+
         out.extend_from_slice(meta);
         for listed in &self.segments {
             out.extend_from_slice(&listed.id.to_le_bytes());
@@ -133,11 +138,13 @@ impl Manifest {
             out.extend_from_slice(&listed.len.to_le_bytes());
             out.extend_from_slice(&listed.compacted_at.to_le_bytes());
         }
+
         let crc = crc32c(&out);
         out.extend_from_slice(&crc.to_le_bytes());
         out
     }
 
+    /// Decodes and validates a manifest. `path` is used only in errors.
     fn decode(bytes: &[u8], path: &str) -> Result<Self, Error> {
         let corrupt = |what| Error::Corrupt {
             path: path.to_owned(),
@@ -145,8 +152,9 @@ impl Manifest {
             offset: 0,
             what,
         };
-        let body = bytes.len().checked_sub(4).filter(|len| *len >= FIXED_BYTES);
-        let body = &bytes[..body.ok_or_else(|| corrupt("manifest"))?];
+
+        let body_len = bytes.len().checked_sub(4).filter(|len| *len >= FIXED_BYTES);
+        let body = &bytes[..body_len.ok_or_else(|| corrupt("manifest"))?];
         if body[..8] != MAGIC || crc32c(body) != u32_at(bytes, body.len()) {
             return Err(corrupt("manifest checksum mismatch"));
         }
@@ -158,18 +166,20 @@ impl Manifest {
                 known: FORMAT,
             });
         }
-        let segments = u32_at(body, 28) as usize;
-        let meta = u32_at(body, 32) as usize;
-        if body.len() != FIXED_BYTES + meta + segments * LISTED_BYTES {
+
+        let segment_count = u32_at(body, 28) as usize;
+        let meta_len = u32_at(body, 32) as usize;
+        if body.len() != FIXED_BYTES + meta_len + segment_count * LISTED_BYTES {
             return Err(corrupt("invalid manifest length"));
         }
         let (fixed, rest) = body.split_at(FIXED_BYTES);
-        let (meta, segments) = rest.split_at(meta);
+        let (meta, segments) = rest.split_at(meta_len);
         let mark = frame::decode_applied(&fixed[40..]).ok_or_else(|| corrupt("manifest"))?;
         let installed = (body[10] == 1).then(|| Installed {
             mark,
             meta: meta.to_vec(),
         });
+
         let listed = |entry: &[u8]| Listed {
             id: u32_at(entry, 0),
             nonce: u64_at(entry, 8),
@@ -177,11 +187,13 @@ impl Manifest {
             compacted_at: u64_at(entry, 24),
         };
         let segments: Vec<_> = segments.chunks_exact(LISTED_BYTES).map(listed).collect();
+
+        // The last segment is the active one. All others are sealed, so they have a length.
         let next_segment = u32_at(body, 24);
-        let sound = !segments.is_empty()
-            && segments.iter().all(|s| s.id < next_segment)
-            && segments.iter().rev().skip(1).all(|s| s.len > 0);
-        match sound {
+        let is_valid = !segments.is_empty()
+            && segments.iter().all(|it| it.id < next_segment)
+            && segments.iter().rev().skip(1).all(|it| it.len > 0);
+        match is_valid {
             true => Ok(Self {
                 generation: u64_at(body, 16),
                 next_segment,
@@ -219,6 +231,7 @@ pub(super) fn replace_file(
 ) -> Result<(), Error> {
     let path = format!("{dir}/{name}");
     let new = format!("{dir}/{name}.new");
+
     let file = disk
         .open(&new, OpenMode::OpenOrCreate)
         .map_err(Error::write("create", &new))?;
@@ -226,6 +239,7 @@ pub(super) fn replace_file(
     file.write_all_at(bytes, 0)
         .map_err(Error::write("write", &new))?;
     file.sync_all().map_err(Error::write("sync", &new))?;
+
     disk.rename(&new, &path)
         .map_err(Error::write("rename", &new))?;
     disk.sync_dir(dir).map_err(Error::write("sync", dir))
@@ -246,6 +260,7 @@ pub(super) fn read_whole(disk: &dyn Disk, path: &str, bytes_max: u64) -> Result<
             what,
         });
     }
+
     file.drop_cache(0, 0).map_err(Error::read(path))?;
     let mut bytes = vec![0; usize::try_from(len).unwrap_or(0)];
     let read = read_full(file.as_ref(), &mut bytes, 0).map_err(Error::read(path))?;
@@ -256,11 +271,11 @@ pub(super) fn read_whole(disk: &dyn Disk, path: &str, bytes_max: u64) -> Result<
 /// Removes segment files that the manifest does not list, and temporary files left by a crash.
 pub(super) fn remove_orphans(disk: &dyn Disk, dir: &str, keep: &[Listed]) -> Result<(), Error> {
     for name in disk.list(dir).map_err(Error::read(dir))? {
-        let orphan = match segment::number(&name) {
+        let is_orphan = match segment::number(&name) {
             Some(id) => !keep.iter().any(|listed| listed.id == id),
             None => name.ends_with(".new"),
         };
-        if orphan {
+        if is_orphan {
             let path = format!("{dir}/{name}");
             disk.remove(&path).map_err(Error::write("remove", &path))?;
         }

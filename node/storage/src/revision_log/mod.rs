@@ -252,17 +252,18 @@ impl RevisionLog {
         self.batch.add(crc);
         let len = u32::try_from(self.frame.len()).expect("BODY_BYTES_MAX bounds a frame");
         let location = Location::new(self.active.id, self.end, len);
+
         self.revision = self.revision.max(record.revision());
         match *record {
             Record::Meta { kind, key, bytes } => {
                 let mut rows = self.shared.rows.lock();
-                let before = note_row(&mut rows, kind, key, location, bytes.is_empty());
+                let superseded = note_row(&mut rows, kind, key, location, bytes.is_empty());
                 drop(rows);
                 // Count a row's tombstone as obsolete too: it is dropped with the row's records.
-                let useless = before
+                let obsolete = superseded
                     .into_iter()
                     .chain(bytes.is_empty().then_some(location));
-                useless.for_each(|useless| self.shared.note_dead(useless));
+                obsolete.for_each(|dead| self.shared.note_dead(dead));
             }
             Record::Compaction { revision, .. } => {
                 self.compacted = self.compacted.max(revision);
@@ -270,6 +271,7 @@ impl RevisionLog {
             }
             Record::Put { .. } | Record::Delete { .. } | Record::DeleteRange { .. } => {}
         }
+
         location
     }
 
@@ -284,13 +286,15 @@ impl RevisionLog {
             "mark {} after {last}",
             mark.applied.index
         );
+
         let Batch {
             records,
             crc: batch_crc,
         } = std::mem::take(&mut self.batch);
+        // Recovery uses the synced offset to tell damage from a torn write (W2).
         let synced = self.active.synced.load(Ordering::Acquire);
         let on_disk = Mark {
-            said: mark,
+            state: mark,
             synced,
             records,
             batch_crc,
@@ -298,6 +302,8 @@ impl RevisionLog {
         frame::encode_mark(&mut self.frame, self.active.nonce, self.end, &on_disk);
         self.push();
         self.mark = mark;
+
+        // Capture the batch's position first, because a roll changes `active` and `end`.
         let segment = self.active.id;
         let end = self.end;
         let compacted = self.compacted;
@@ -306,10 +312,11 @@ impl RevisionLog {
         if next.is_some() {
             self.shared.wants_seal.store(false, Ordering::Relaxed);
         }
+
         self.announce(MarkPoint {
             segment,
             end,
-            said: mark,
+            state: mark,
             compacted,
             revision: self.revision,
             next,
@@ -432,11 +439,13 @@ impl RevisionLog {
     fn roll(&mut self, last_mark: AppliedMark) -> u32 {
         self.rolled = last_mark.applied.index;
         self.active.last_mark.get_or_init(|| last_mark);
+
         let shared = &self.shared;
         let id = shared.allocate_segment();
         let nonce = segment::nonce(shared.options.identity, id);
         self.active = Arc::new(Segment::new(&shared.dir, id, nonce, segment::HEADER_BYTES));
         self.end = segment::HEADER_BYTES;
+
         let mut view = shared.view.write();
         view.tail.roll(id, self.end);
         view.segments.insert(id, Arc::clone(&self.active));
@@ -446,13 +455,16 @@ impl RevisionLog {
     /// Queues a finished batch for the flusher thread. Wakes that thread if it is idle and may
     /// write the batch, or if enough data is buffered.
     fn announce(&self, point: MarkPoint) {
-        let enough = self.tail_bytes() >= self.shared.options.flush_bytes || point.next.is_some();
+        let is_urgent =
+            self.tail_bytes() >= self.shared.options.flush_bytes || point.next.is_some();
+
         let mut progress = self.shared.progress.lock();
         progress.marks.push_back(point);
-        let due = point.said.applied.index <= progress.allowed;
-        let wake = (progress.idle && due) || (enough && !progress.hurry);
-        progress.hurry |= enough;
+        let is_due = point.state.applied.index <= progress.allowed;
+        let wake = (progress.idle && is_due) || (is_urgent && !progress.hurry);
+        progress.hurry |= is_urgent;
         drop(progress);
+
         if wake {
             self.shared.wake.notify_one();
         }

@@ -77,7 +77,7 @@ impl LogReader {
         let rows = self.shared.rows.lock();
         let wanted = rows
             .iter()
-            .filter(|(name, row)| name.kind() != kind && !row.gone);
+            .filter(|(name, row)| name.kind() != kind && !row.is_deleted);
         wanted.map(|(_, row)| row.newest).collect()
     }
 
@@ -127,9 +127,11 @@ impl Pin {
     /// Like [`Pin::read`] for each location, in the given order. Records that are neighbors on disk
     /// take one read and share its buffer.
     pub fn read_many(&self, locations: &[Location]) -> Result<Vec<Stored>, Error> {
+        // Sort by location to find the neighbors, but remember each record's place in the result.
         let mut sorted = Vec::from_iter(locations.iter().copied().zip(0..));
         sorted.sort_unstable();
 
+        // First try each run in the page cache. A miss starts a read in the background.
         let mut records = vec![None; locations.len()];
         let mut announced = Vec::new();
         let mut rest = sorted.as_slice();
@@ -142,6 +144,8 @@ impl Pin {
             }
         }
 
+        // Then wait for the missed runs. If one fails, read its records one by one, which uses
+        // repaired copies and reports damage.
         for run in announced {
             if self.read_run(Source::Device, run, &mut records).is_err() {
                 self.read_each(Source::Device, run, &mut records)?;
@@ -162,6 +166,7 @@ impl Pin {
         Ok(())
     }
 
+    /// Fetches neighboring records with one read, and stores each at its place in `records`.
     fn read_run(
         &self,
         source: Source,
@@ -170,14 +175,18 @@ impl Pin {
     ) -> Result<(), Error> {
         let first = run[0].0;
         let last = run[run.len() - 1].0;
+
+        // Only a run of several records that are all on disk can share a read.
         let segment = (run.len() > 1).then(|| {
             let view = self.shared.view.read();
             view.segments.get(&first.segment()).cloned()
         });
-        let is_on_disk = |file: &Arc<Segment>| end(last) <= file.synced.load(Ordering::Acquire);
+        let is_on_disk =
+            |segment: &Arc<Segment>| end(last) <= segment.synced.load(Ordering::Acquire);
         let Some(segment) = segment.flatten().filter(is_on_disk) else {
             return self.read_each(source, run, records);
         };
+
         let span = first.offset()..end(last);
         let bytes = self
             .shared
@@ -211,12 +220,15 @@ impl Shared {
         let segment = segment.ok_or(Error::Moved {
             segment: location.segment(),
         })?;
+
         if let Some(frame) = in_tail {
             return verified(self.bytes_of(frame)?, &segment, location);
         }
+
         let span = location.offset()..end(location);
         let frame = self.handles.read(self, source, &segment, span);
         let record = frame.and_then(|frame| verified(frame, &segment, location));
+        // If the record is damaged, a repair may already have supplied a copy.
         let record = record.or_else(|error| self.damage.patch(location).ok_or(error))?;
         self.recent.put(location, &record);
         Ok(record)
@@ -252,15 +264,18 @@ fn verified(frame: Bytes, segment: &Segment, location: Location) -> Result<Store
         offset: location.offset(),
         what,
     };
+
     let nonce = segment.nonce;
     let offset = location.offset();
     let header = frame::decode_header(&frame, nonce, offset)
         .filter(|header| header.frame_len() == frame.len())
         .ok_or_else(|| corrupt("invalid frame header"))?;
+
     let body = &frame[frame::HEADER_BYTES..];
     if !frame::body_is_whole(&header, body, nonce, offset) {
         return Err(corrupt("record checksum mismatch"));
     }
+
     if frame::decode_record(&header, &body[..header.body_len as usize]).is_none() {
         return Err(corrupt("invalid record body"));
     }
@@ -280,6 +295,7 @@ struct Handle {
 }
 
 impl Handles {
+    /// Reads the bytes in `span` from a segment's file, without verifying them.
     fn read(
         &self,
         shared: &Shared,
@@ -295,6 +311,7 @@ impl Handles {
             Source::Cache => Err(std::io::ErrorKind::WouldBlock.into()),
         };
         let read = read.map_err(Error::read(&segment.path))?;
+
         if read < bytes.len() {
             let path = segment.path.clone();
             let what = "a record extends past the end of the segment";
@@ -310,22 +327,31 @@ impl Handles {
         Ok(Bytes::from(bytes))
     }
 
+    /// Returns the segment's open file. If it must be opened, another one may be closed.
     fn get(&self, shared: &Shared, segment: &Segment) -> Result<Arc<Handle>, Error> {
         let now = self.uses.fetch_add(1, Ordering::Relaxed);
         if let Some(handle) = self.open.read().get(&segment.id) {
             handle.used.store(now, Ordering::Relaxed);
             return Ok(Arc::clone(handle));
         }
-        let file = shared.disk.open(&segment.path, OpenMode::ReadOnly);
-        let file = file.map_err(Error::read(&segment.path))?;
+
+        // Open the file before acquiring the write lock, so that other readers do not wait for I/O.
+        let file = shared
+            .disk
+            .open(&segment.path, OpenMode::ReadOnly)
+            .map_err(Error::read(&segment.path))?;
         let handle = Arc::new(Handle {
             file,
             used: AtomicU64::new(now),
         });
+
         let mut open = self.open.write();
         if open.len() >= OPEN_FILES_MAX {
-            let used = |h: &Arc<Handle>| h.used.load(Ordering::Relaxed);
-            let oldest = open.iter().min_by_key(|(_, h)| used(h)).map(|(id, _)| *id);
+            let used = |handle: &Arc<Handle>| handle.used.load(Ordering::Relaxed);
+            let oldest = open
+                .iter()
+                .min_by_key(|(_, handle)| used(handle))
+                .map(|(id, _)| *id);
             oldest.and_then(|id| open.remove(&id));
         }
         open.insert(segment.id, Arc::clone(&handle));

@@ -112,9 +112,12 @@ impl SnapshotReceiver {
             });
         }
         let contents = Contents::decode(manifest)?;
+
         let incoming = incoming(dir);
         prepare(disk.as_ref(), dir, &contents, manifest).map_err(aborted)?;
-        let own = Manifest::read(disk.as_ref(), dir)
+
+        // The local log only saves transfers, so a missing or damaged manifest is not an error.
+        let local_manifest = Manifest::read(disk.as_ref(), dir)
             .ok()
             .flatten()
             .unwrap_or_default();
@@ -125,13 +128,14 @@ impl SnapshotReceiver {
                 disk.as_ref(),
                 dir,
                 file,
-                &own,
+                &local_manifest,
                 is_verified,
                 beat,
             )?);
         }
         disk.sync_dir(&incoming)
-            .map_err(|e| aborted(Error::write("sync", &incoming)(e)))?;
+            .map_err(|error| aborted(Error::write("sync", &incoming)(error)))?;
+
         let id = snapshot::id_of(manifest);
         let receiver = Self {
             disk,
@@ -142,6 +146,8 @@ impl SnapshotReceiver {
             is_restore: false,
             verified: false,
         };
+
+        // Check the space last, because only the missing chunks need any.
         receiver.check_room()?;
         Ok(receiver)
     }
@@ -182,16 +188,19 @@ impl SnapshotReceiver {
                 what: "the chunk belongs to another transfer",
             });
         }
+
         let refuse = |what| Error::ChunkRefused { number, what };
         let what = "the snapshot has no chunk with this number";
         let place = self.contents.place(number).ok_or_else(|| refuse(what))?;
         let mut scratch = Vec::new();
         let bytes = unpack(wire, &place, &mut scratch).map_err(refuse)?;
+
         let chunk = (place.offset / CHUNK_BYTES as u64) as usize;
         // Never rewrite a chunk that is present: its file may be a hard link into the live log.
         if self.parts[place.file].present[chunk] {
             return Ok(Received::Duplicate);
         }
+
         self.verified = false;
         self.store(&place, bytes)?;
         self.parts[place.file].present[chunk] = true;
@@ -203,17 +212,21 @@ impl SnapshotReceiver {
         let failed = |error| aborted(Error::write("write", path)(error));
         let file = self.disk.open(path, OpenMode::Existing).map_err(failed)?;
         file.write_all_at(bytes, place.offset).map_err(failed)?;
+
         let end = place.offset + bytes.len() as u64;
         if !self.is_restore && end.is_multiple_of(SYNC_EVERY_BYTES) {
-            return file.sync().map_err(|it| self.distrust(place.file, it));
+            return file
+                .sync()
+                .map_err(|error| self.discard_parts(place.file, error));
         }
+
         // Dropping the cache starts writeback without blocking. `verify_part` syncs later.
         file.drop_cache(place.offset, bytes.len() as u64)
             .map_err(failed)
     }
 
     /// Deletes all received files after a failed sync, because their content is unknown (W6).
-    fn distrust(&self, part: usize, error: io::Error) -> Error {
+    fn discard_parts(&self, part: usize, error: io::Error) -> Error {
         let _ = snapshot::remove_dir(self.disk.as_ref(), &incoming(&self.dir));
         aborted(Error::write("sync", &self.parts[part].path)(error))
     }
@@ -228,6 +241,7 @@ impl SnapshotReceiver {
         while let Some(place) = self.contents.place(number) {
             self.write_chunk(self.id, number, &read(1 + place.len)?)?;
             number += 1;
+
             // Verify each file once it is complete, so that this overlaps with the download.
             if self
                 .contents
@@ -255,6 +269,7 @@ impl SnapshotReceiver {
             return Err(Error::SnapshotIncomplete { first, missing });
         }
         drop(missing);
+
         for at in 0..self.parts.len() {
             if !self.parts[at].is_trusted {
                 self.verify_part(at, beat)?;
@@ -273,14 +288,22 @@ impl SnapshotReceiver {
         }
     }
 
+    /// Syncs one file and reads it back: first its chunks, and then its frames. A chunk that does
+    /// not match counts as missing again.
     fn verify_part(&mut self, at: usize, beat: Beat<'_>) -> Result<(), Error> {
         let described = &self.contents.files[at];
         let path = &self.parts[at].path;
-        let file = self.disk.open(path, OpenMode::ReadOnly);
-        let file = file.map_err(Error::read(path))?;
-        file.sync_all().map_err(|error| self.distrust(at, error))?;
+        let file = self
+            .disk
+            .open(path, OpenMode::ReadOnly)
+            .map_err(Error::read(path))?;
+
+        // Sync and drop the cache, so that the checks read from the device (W6).
+        file.sync_all()
+            .map_err(|error| self.discard_parts(at, error))?;
         let part = &mut self.parts[at];
         file.drop_cache(0, 0).map_err(Error::read(&part.path))?;
+
         let present = present_chunks(file.as_ref(), &part.path, described, beat)?;
         if let Some(lost) = present.iter().position(|present| !present) {
             part.present = present;
@@ -290,6 +313,8 @@ impl SnapshotReceiver {
                 what: "it was damaged after it was written to this disk",
             });
         }
+
+        // The bytes match the sender's checksums, so any corruption found below is the sender's.
         let path = part.path.as_str();
         let (_, nonce) = segment::read_header(file.as_ref(), path, 0)?;
         let opened = Opened::new(file.as_ref(), path, 0, described.nonce);
@@ -309,6 +334,7 @@ impl SnapshotReceiver {
         }
         let disk = self.disk.as_ref();
         let dir = self.dir.as_str();
+
         // A damaged log may have no manifest. Segment numbers then start above every existing file.
         let old = Manifest::read(disk, dir).ok().flatten().unwrap_or_default();
         let names = disk.list(dir).map_err(Error::read(dir))?;
@@ -317,10 +343,12 @@ impl SnapshotReceiver {
             .filter_map(|name| segment::number(name))
             .max()
             .unwrap_or(0);
-        let mut next = old.next_segment.max(highest + 1);
+        let mut next_id = old.next_segment.max(highest + 1);
+
+        // Link the parts instead of renaming them, so that they remain if the call is repeated.
         let mut segments = Vec::with_capacity(self.parts.len() + 1);
         for (part, described) in self.parts.iter().zip(&self.contents.files) {
-            let to = segment::path(dir, next);
+            let to = segment::path(dir, next_id);
             disk.hard_link(&part.path, &to)
                 .map_err(Error::write("link", &to))?;
             let SnapshotFile {
@@ -330,29 +358,32 @@ impl SnapshotReceiver {
                 ..
             } = *described;
             segments.push(Listed {
-                id: next,
+                id: next_id,
                 nonce,
                 len,
                 compacted_at,
             });
-            next += 1;
+            next_id += 1;
         }
-        let nonce = segment::nonce(options.identity, next);
-        segment::create(disk, &segment::path(dir, next), next, nonce)?;
+
+        // Add an empty active segment. All files must be durable before the manifest lists them.
+        let nonce = segment::nonce(options.identity, next_id);
+        segment::create(disk, &segment::path(dir, next_id), next_id, nonce)?;
         segments.push(Listed {
-            id: next,
+            id: next_id,
             nonce,
             len: 0,
             compacted_at: 0,
         });
         disk.sync_dir(dir).map_err(Error::write("sync", dir))?;
+
         let Contents { mark, meta, .. } = &self.contents;
         let installed = Installed {
             mark: *mark,
             meta: meta.clone(),
         };
         let generation = old.generation;
-        let next_segment = next + 1;
+        let next_segment = next_id + 1;
         let mut new = Manifest {
             generation,
             next_segment,
@@ -361,6 +392,7 @@ impl SnapshotReceiver {
             segments,
         };
         new.write(disk, dir)?;
+
         // The new log is in effect. If this cleanup fails, the next open removes the old files.
         manifest::remove_orphans(disk, dir, &new.segments)?;
         snapshot::remove_dir(disk, &incoming(dir))?;
@@ -370,13 +402,13 @@ impl SnapshotReceiver {
     /// Rejects a snapshot that would leave less free disk space than the member must reserve.
     fn check_room(&self) -> Result<(), Error> {
         let place = |number| self.contents.place(number);
-        let wanted: u64 = self
+        let missing_bytes: u64 = self
             .missing()
             .filter_map(place)
-            .map(|p: ChunkPlace| p.len as u64)
+            .map(|chunk: ChunkPlace| chunk.len as u64)
             .sum();
         let space = self.disk.space().map_err(Error::read(&self.dir))?;
-        match is_short(space, wanted) {
+        match is_short(space, missing_bytes) {
             true => Err(Error::SnapshotRefused {
                 what: "it does not fit on this disk",
             }),
@@ -398,17 +430,23 @@ fn prepare(disk: &dyn Disk, dir: &str, contents: &Contents, manifest: &[u8]) -> 
             what: "its manifest lists a segment twice",
         });
     }
+
     let incoming = incoming(dir);
     for dir in [dir, &incoming] {
         disk.create_dir(dir).map_err(Error::write("create", dir))?;
     }
     disk.sync_dir(dir).map_err(Error::write("sync", dir))?;
-    let own = format!("{incoming}/{MANIFEST}");
-    let known = disk.exists(&own).map_err(Error::read(&own))?
-        && manifest::read_whole(disk, &own, MANIFEST_BYTES_MAX).is_ok_and(|own| own == manifest);
+
+    let manifest_path = format!("{incoming}/{MANIFEST}");
+    let known = disk
+        .exists(&manifest_path)
+        .map_err(Error::read(&manifest_path))?
+        && manifest::read_whole(disk, &manifest_path, MANIFEST_BYTES_MAX)
+            .is_ok_and(|stored| stored == manifest);
     if !known {
         manifest::replace_file(disk, &incoming, MANIFEST, manifest)?;
     }
+
     let mut useful: BTreeSet<String> = nonces.into_iter().map(part_name).collect();
     useful.insert(MANIFEST.to_owned());
     for name in disk.list(&incoming).map_err(Error::read(&incoming))? {
@@ -431,14 +469,15 @@ fn find_part(
     disk: &dyn Disk,
     dir: &str,
     described: &SnapshotFile,
-    own: &Manifest,
+    local_manifest: &Manifest,
     is_verified: bool,
     beat: Beat<'_>,
 ) -> Result<Part, Error> {
     let incoming = incoming(dir);
     let nonce = described.nonce;
-    let same = |l: &&Listed| l.nonce == nonce && l.len == described.len;
-    if let Some(listed) = own.sealed().iter().find(same) {
+
+    let is_same = |listed: &&Listed| listed.nonce == nonce && listed.len == described.len;
+    if let Some(listed) = local_manifest.sealed().iter().find(is_same) {
         let from = segment::path(dir, listed.id);
         let path = format!("{incoming}/{nonce:016x}.have");
         // Keep the link only if every chunk is valid, because writing to it would change the log.
@@ -446,8 +485,9 @@ fn find_part(
             let present = if is_verified {
                 vec![true; described.sums.len()]
             } else {
-                let file = disk.open(&path, OpenMode::ReadOnly);
-                let file = file.map_err(Error::read(&path))?;
+                let file = disk
+                    .open(&path, OpenMode::ReadOnly)
+                    .map_err(Error::read(&path))?;
                 present_chunks(file.as_ref(), &path, described, beat)?
             };
             if present.iter().all(|present| *present) {
@@ -458,23 +498,28 @@ fn find_part(
                     is_trusted: is_verified,
                 });
             }
+
             disk.remove(&path)
-                .map_err(|e| aborted(Error::write("remove", &path)(e)))?;
+                .map_err(|error| aborted(Error::write("remove", &path)(error)))?;
         }
     }
+
     let path = format!("{incoming}/{}", part_name(nonce));
-    let file = disk.open(&path, OpenMode::OpenOrCreate);
-    let file = file.map_err(|e| aborted(Error::write("create", &path)(e)))?;
+    let file = disk
+        .open(&path, OpenMode::OpenOrCreate)
+        .map_err(|error| aborted(Error::write("create", &path)(error)))?;
     mark!(
         "snapshot: a transfer resumes",
         file.len().is_ok_and(|len| len > 0)
     );
+
     // The sender seals a new copy of its active segment for each snapshot, so a partial file from
     // an earlier transfer can be too long. Most of that file's chunks are still valid.
     if file.len().map_err(Error::read(&path))? > described.len {
         file.set_len(described.len)
-            .map_err(|e| aborted(Error::write("cut", &path)(e)))?;
+            .map_err(|error| aborted(Error::write("cut", &path)(error)))?;
     }
+
     let present = present_chunks(file.as_ref(), &path, described, beat)?;
     Ok(Part {
         path,
@@ -498,6 +543,7 @@ fn present_chunks(
         if offset >= len {
             break;
         }
+
         let want = (described.len - offset).min(CHUNK_BYTES as u64) as usize;
         // An unreadable chunk counts as missing.
         *present = read_full(file, &mut buffer[..want], offset).is_ok_and(|read| read == want)
@@ -515,9 +561,10 @@ pub(super) fn remove_overtaken(disk: &dyn Disk, dir: &str, at: AppliedMark) -> R
     if !disk.exists(&incoming).map_err(Error::read(&incoming))? {
         return Ok(());
     }
-    let own = format!("{incoming}/{MANIFEST}");
-    let contents = manifest::read_whole(disk, &own, MANIFEST_BYTES_MAX);
-    let contents = contents.and_then(|bytes| Contents::decode(&bytes));
+
+    let manifest_path = format!("{incoming}/{MANIFEST}");
+    let contents = manifest::read_whole(disk, &manifest_path, MANIFEST_BYTES_MAX)
+        .and_then(|bytes| Contents::decode(&bytes));
     match contents {
         Ok(contents) if contents.mark.applied.index > at.applied.index => Ok(()),
         // The snapshot is outdated, or the transfer stopped before its manifest was written.

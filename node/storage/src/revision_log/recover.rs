@@ -59,11 +59,21 @@ struct Gathered {
 }
 
 impl Gathered {
-    fn visit(&mut self, found: Recovered<'_>, at: Location, visit: &mut dyn FnMut(Recovered<'_>)) {
-        match found {
+    fn visit(
+        &mut self,
+        record: Recovered<'_>,
+        location: Location,
+        visit: &mut dyn FnMut(Recovered<'_>),
+    ) {
+        match record {
             Recovered::Meta { kind, key, bytes } => {
-                self.dead
-                    .extend(note_row(&mut self.rows, kind, key, at, bytes.is_empty()));
+                self.dead.extend(note_row(
+                    &mut self.rows,
+                    kind,
+                    key,
+                    location,
+                    bytes.is_empty(),
+                ));
             }
             Recovered::Compaction { revision, .. } => self.compacted = self.compacted.max(revision),
             Recovered::Put { mod_rev, .. }
@@ -72,7 +82,7 @@ impl Gathered {
                 self.revision = self.revision.max(mod_rev.main);
             }
         }
-        visit(found);
+        visit(record);
     }
 
     fn add(&mut self, segment: Segment) {
@@ -94,6 +104,7 @@ pub struct Examined {
     found: super::Opened,
 }
 
+/// Reads and checks the log without changing it, and reports every record to `visit`.
 pub(super) fn examine(
     disk: Arc<dyn Disk>,
     dir: &str,
@@ -106,6 +117,7 @@ pub(super) fn examine(
         true => read_manifest(&*disk, dir)?,
         false => None,
     };
+
     let mut log = Examined {
         watermark: watermark::read(&*disk, dir, mode)?,
         disk,
@@ -130,6 +142,7 @@ impl Examined {
         &self.found
     }
 
+    /// Reports the records of all sealed segments, and notes the damage that can be repaired.
     fn read_sealed_segments(
         &mut self,
         manifest: &Manifest,
@@ -138,12 +151,14 @@ impl Examined {
         let dir = &self.dir;
         let gathered = &mut self.gathered;
         for listed in manifest.sealed() {
-            let mut visit = |found: Recovered<'_>, at| gathered.visit(found, at, visit);
+            let mut visit = |record: Recovered<'_>, at| gathered.visit(record, at, visit);
             let repairs = self.options.repairs;
             let (mark, damage) = read_sealed(&*self.disk, dir, listed, repairs, &mut visit)?;
             if let Some(error) = damage {
                 gathered.damage.note(listed.id, &error);
             }
+
+            // A segment without a mark ends with the same applied state as the one before it.
             gathered.mark = mark.or(gathered.mark);
             let segment = Segment::new(dir, listed.id, listed.nonce, listed.len);
             gathered.add(segment.ending_with(gathered.mark));
@@ -164,6 +179,7 @@ impl Examined {
         let listed = manifest.active();
         let path = segment::path(&self.dir, listed.id);
         let file = open_listed(&*self.disk, &path, listed, mode)?;
+
         // Sync any data that a killed process left in the page cache, and fail if that fails. Then
         // read from the device, not from the cache (W6).
         if mode == OpenMode::Existing {
@@ -174,14 +190,18 @@ impl Examined {
         let len = file.len().map_err(Error::read(&path))?;
         let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
         let tail = examine_tail(&opened, len, Durable::proved(&self.watermark, listed.nonce))?;
+
+        // Report the records in a second pass, when it is known which batches are complete.
         let gathered = &mut self.gathered;
-        visit_tail(&opened, tail.end, &mut |found, at| {
-            gathered.visit(found, at, visit)
+        visit_tail(&opened, tail.end, &mut |record, at| {
+            gathered.visit(record, at, visit)
         })?;
 
         let installed = manifest.installed.clone();
-        let mark = tail.mark.or(gathered.mark);
-        let mark = mark.or(installed.as_ref().map(|it| it.mark));
+        let mark = tail
+            .mark
+            .or(gathered.mark)
+            .or(installed.as_ref().map(|it| it.mark));
         self.found = super::Opened {
             mark: mark.unwrap_or_default(),
             installed,
@@ -205,6 +225,8 @@ impl Examined {
     pub fn open(mut self) -> Result<(RevisionLog, super::Opened), Error> {
         let disk = &*self.disk;
         let dir = self.dir.as_str();
+
+        // Limit the segment size on a small disk. Only later writes and rewrites use this limit.
         let space = disk.space().map_err(Error::read(dir))?;
         let bytes_max = segment_bytes_max(space.total_bytes);
         self.options.segment_bytes = self.options.segment_bytes.min(bytes_max);
@@ -213,14 +235,17 @@ impl Examined {
         let parent = dir.rsplit_once('/').map_or("", |(parent, _)| parent);
         disk.sync_dir(parent)
             .map_err(Error::write("sync", parent))?;
+
         // A killed process may have renamed the manifest without syncing the directory. Make the
         // rename durable, because files that this manifest does not list are removed below.
         disk.sync_dir(dir).map_err(Error::write("sync", dir))?;
+
         let manifest = match self.manifest {
             Some(manifest) => manifest,
             None => create(disk, dir, &self.options)?,
         };
 
+        // This only opens or creates the watermark's files. `examine` has used their content.
         let watermark = watermark::open(disk, dir, &self.watermark)?;
         let Listed { id, nonce, .. } = *manifest.active();
         let file = truncate_active(disk, &segment::path(dir, id), self.end)?;
@@ -251,6 +276,7 @@ impl Examined {
     }
 }
 
+/// Builds the open log from the recovered state, and starts its flusher thread if it has one.
 fn assemble(
     disk: Arc<dyn Disk>,
     dir: &str,
@@ -273,6 +299,7 @@ fn assemble(
     let id = flush.id;
     let end = flush.written;
     let active = Arc::clone(&segments[&id]);
+
     let progress = Progress {
         allowed: mark.applied.index,
         synced: mark,
@@ -284,19 +311,26 @@ fn assemble(
         sealed_compaction,
         ..Progress::default()
     };
+
     let view = View {
         tail: Tail::new(id, end),
         segments,
         epoch: Arc::new(()),
         retired: VecDeque::new(),
     };
-    let gone = rows.values().filter(|row| row.gone).map(|row| row.newest);
-    for location in dead.into_iter().chain(gone) {
+
+    // Count superseded metadata records and row tombstones as obsolete, as an append does.
+    let tombstones = rows
+        .values()
+        .filter(|row| row.is_deleted)
+        .map(|row| row.newest);
+    for location in dead.into_iter().chain(tombstones) {
         let bytes = u64::from(location.disk_bytes());
         view.segments[&location.segment()]
             .dead
             .fetch_add(bytes, Ordering::Relaxed);
     }
+
     let shared = Arc::new(Shared {
         disk,
         dir: dir.to_owned(),
@@ -354,9 +388,11 @@ fn read_manifest(disk: &dyn Disk, dir: &str) -> Result<Option<Manifest>, Error> 
 /// Creates the log in a directory without records. It is safe to repeat after a crash.
 fn create(disk: &dyn Disk, dir: &str, options: &Options) -> Result<Manifest, Error> {
     manifest::remove_orphans(disk, dir, &[])?;
+
     let nonce = segment::nonce(options.identity, 1);
     segment::create(disk, &segment::path(dir, 1), 1, nonce)?;
     disk.sync_dir(dir).map_err(Error::write("sync", dir))?;
+
     let segments = vec![Listed {
         id: 1,
         nonce,
@@ -386,10 +422,12 @@ pub(super) fn open_listed(
         offset: 0,
         what,
     };
+
     if !disk.exists(path).map_err(Error::read(path))? {
         mark!("history: a segment is missing");
         return Err(corrupt("the segment file is missing"));
     }
+
     let file = disk.open(path, mode).map_err(Error::read(path))?;
     // Compare only the nonce. The header's segment number may be from another member's log.
     let (_, nonce) = segment::read_header(file.as_ref(), path, listed.id)?;
@@ -409,13 +447,16 @@ pub(super) fn read_sealed(
     visit: &mut dyn FnMut(Recovered<'_>, Location),
 ) -> Result<(Option<AppliedMark>, Option<Error>), Error> {
     let path = segment::path(dir, listed.id);
-    let mut visited = None;
+
+    // Reading the footer can fail partway. Remember the last record, so that none is reported
+    // twice.
+    let mut last_visited = None;
     let read = open_listed(disk, &path, listed, OpenMode::ReadOnly).and_then(|file| {
         let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
         let trailer = verify::outline(&opened, listed)?;
-        seal::visit_index(&opened, &trailer, &mut |found, at| {
-            visited = Some(at);
-            visit(found, at);
+        seal::visit_index(&opened, &trailer, &mut |record, at| {
+            last_visited = Some(at);
+            visit(record, at);
         })?;
         Ok(trailer.last_mark)
     });
@@ -423,29 +464,34 @@ pub(super) fn read_sealed(
         Err(error) if repairs && error.is_damage() => error,
         read => return Ok((read?, None)),
     };
+
+    // The segment is damaged, so combine the intact parts of its records and of its footer.
     let Ok(file) = disk.open(&path, OpenMode::ReadOnly) else {
         return Err(error);
     };
     let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
     let survey = Survey::of_damaged(&opened, listed)?;
     mark!("history: a footer is rebuilt from the records");
+
     let mut offset = HEADER_BYTES;
     while offset < survey.data_end {
         offset = survey.walk(&opened, offset, u64::MAX, &mut |header, body, at| {
-            if header.kind.is_record() && Some(at) > visited {
+            if header.kind.is_record() && Some(at) > last_visited {
                 visit(seal::recovered(header, body, at)?, at);
             }
             Some(())
         })?;
     }
+
     // A read error may be transient. The scrubber finds one that is not.
     Ok((survey.last_mark, Some(error).filter(Error::is_corrupt)))
 }
 
 /// Opens the last segment for appending, and removes a torn end or a footer after `end`.
 fn truncate_active(disk: &dyn Disk, path: &str, end: u64) -> Result<Box<dyn File>, Error> {
-    let file = disk.open(path, OpenMode::Existing);
-    let file = file.map_err(Error::read(path))?;
+    let file = disk
+        .open(path, OpenMode::Existing)
+        .map_err(Error::read(path))?;
 
     if file.len().map_err(Error::read(path))? != end {
         mark!("history: a torn end is cut off");
@@ -468,6 +514,7 @@ impl RevisionLog {
             spawn("revision-log", move || flush::run(&shared))
                 .expect("a process that cannot start its flusher cannot run")
         });
+
         let frame = Vec::new();
         let batch = Batch::default();
         let revision = shared.progress.lock().synced_revision;

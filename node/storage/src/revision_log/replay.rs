@@ -51,6 +51,7 @@ impl Replayable {
                 .as_ref()
                 .map_or(AppliedMark::default(), |installed| installed.mark),
         };
+
         manifest.is_replayable.then(|| Self {
             applied: mark.applied,
             kept_end: None,
@@ -98,6 +99,7 @@ impl Replayable {
         let dir = &self.dir;
         let old = self.manifest.active();
         let path = segment::path(dir, old.id);
+
         if let Some(prefix) = prefix {
             let kept = format!("{prefix}{:016x}", old.nonce);
             let exists = |path| disk.exists(path).map_err(Error::read(path));
@@ -119,9 +121,11 @@ impl Replayable {
         if let Some(end) = self.kept_end {
             mark!("history: the batches before the damage are kept");
             copy_batches(disk, &path, end, &*file, &new_path)?;
+            // The watermark has the same nonce, and may claim more bytes than were kept.
             forget_watermark(disk, dir)?;
         }
 
+        // The new file must be durable before the manifest lists it.
         disk.sync_dir(dir).map_err(Error::write("sync", dir))?;
         self.manifest.update(disk, dir, |manifest| {
             manifest.next_segment = id + 1;
@@ -144,8 +148,9 @@ fn copy_batches(
     to: &dyn File,
     to_path: &str,
 ) -> Result<(), Error> {
-    let source = disk.open(from, OpenMode::ReadOnly);
-    let source = source.map_err(Error::read(from))?;
+    let source = disk
+        .open(from, OpenMode::ReadOnly)
+        .map_err(Error::read(from))?;
 
     let mut buffer = vec![0; COPY_BYTES];
     for offset in (HEADER_BYTES..end).step_by(COPY_BYTES) {

@@ -99,10 +99,11 @@ impl Run {
         budget_bytes: u64,
         index: &KeyIndex<'_>,
     ) -> Result<(), Error> {
-        let (at, from) = self.reading;
-        let listed = self.inputs[at];
+        let (input, from) = self.reading;
+        let listed = self.inputs[input];
         let path = segment::path(&shared.dir, listed.id);
         let disk = shared.disk.as_ref();
+        // A repair does not check the segment's header, which may be damaged too.
         let file = match self.survey {
             Some(_) => disk
                 .open(&path, OpenMode::ReadOnly)
@@ -116,14 +117,19 @@ impl Run {
                 &opened, listed.len,
             )?)),
         };
-        let next = survey.walk(&opened, from, budget_bytes, &mut |header, body, place| {
-            self.take(shared, header, body, place, index)
-        })?;
-        self.reading = (at, next);
+
+        let next = survey.walk(
+            &opened,
+            from,
+            budget_bytes,
+            &mut |header, body, location| self.keep_or_drop(shared, header, body, location, index),
+        )?;
+        self.reading = (input, next);
         if next == survey.data_end {
-            self.reading = (at + 1, HEADER_BYTES);
+            self.reading = (input + 1, HEADER_BYTES);
             self.mark = survey.last_mark.or(self.mark);
         }
+
         // Any compaction so far may have made a dropped record obsolete.
         let view = shared.view.read();
         let progress = shared.progress.lock();
@@ -131,11 +137,12 @@ impl Run {
             self.superseding = view.tail.segment();
         }
         drop((progress, view));
+
         self.output.write(WRITE_BYTES)
     }
 
     /// Keeps or drops one record. Returns `None` if its body is invalid for its kind.
-    fn take(
+    fn keep_or_drop(
         &mut self,
         shared: &Shared,
         header: &Header,
@@ -146,9 +153,12 @@ impl Run {
         if header.kind == Kind::Mark {
             return Some(());
         }
+
         let record = frame::decode_record(header, body)?;
         let is_complete = body.len() == header.body_len as usize;
         self.keeps_all &= is_complete;
+
+        // `None` drops the record, and `Some(true)` keeps it only to supersede older ones.
         let keep = match record {
             // A repair drops only what it must, so that it rarely has to wait for a seal.
             _ if self.survey.is_some() && is_complete => Some(false),
@@ -168,6 +178,7 @@ impl Run {
             }
             Record::Meta { kind, key, .. } => self.keep_row(shared, kind, key, from),
         };
+
         if let Some(hides) = keep {
             // Only an obsolete put can lack its value.
             if !is_complete {
@@ -186,15 +197,16 @@ impl Run {
         shared: &Shared,
         kind: MetaKind,
         key: &[u8],
-        at: Location,
+        location: Location,
     ) -> Option<bool> {
-        let id = RowName::new(kind, key);
+        let name = RowName::new(kind, key);
         let row = *shared
             .rows
             .lock()
-            .get(&id)
+            .get(&name)
             .expect("open and append note every row");
-        if row.newest != at {
+
+        if row.newest != location {
             // Keep the older record until the newer one is durable, or a crash could lose both.
             if !shared.is_synced(row.newest) {
                 return Some(false);
@@ -202,12 +214,14 @@ impl Run {
             if row.newest.segment() == shared.progress.lock().active {
                 self.superseding = self.superseding.max(row.newest.segment());
             }
-        } else if !row.gone {
+        } else if !row.is_deleted {
             return Some(false);
-        } else if row.copies > 1 + self.dropped.get(&id).copied().unwrap_or(0) {
+        } else if row.copies > 1 + self.dropped.get(&name).copied().unwrap_or(0) {
+            // The tombstone must stay while an older record of the row remains.
             return Some(true);
         }
-        *self.dropped.entry(id).or_insert(0) += 1;
+
+        *self.dropped.entry(name).or_insert(0) += 1;
         None
     }
 
@@ -218,6 +232,7 @@ impl Run {
             output.push_mark(mark);
         }
         output.write(1)?;
+
         let Output {
             file,
             path,
@@ -228,6 +243,7 @@ impl Run {
         } = output;
         let opened = Opened::new(file.as_ref(), path, *id, *nonce);
         let (_, len) = seal::seal(&opened, *end, IndexSyncs::InPieces)?;
+
         shared
             .disk
             .sync_dir(&shared.dir)
@@ -252,11 +268,13 @@ impl Run {
         let segment = Arc::clone(&shared.view.read().segments[id]);
         let opened = Opened::new(file.as_ref(), path, *id, *nonce);
         let trailer = segment::sealed_trailer(&opened, len)?;
+
+        // The new index lists the kept records in order, which pairs each with its old location.
         let mut kept = self.kept.iter();
-        seal::visit_index(&opened, &trailer, &mut |found, to| {
+        seal::visit_index(&opened, &trailer, &mut |record, to| {
             let Kept { from, hides } = *kept.next().expect("the index has an entry per record");
             let bytes = u64::from(to.disk_bytes());
-            let is_needed = match found {
+            let is_needed = match record {
                 Recovered::Delete { mod_rev, .. } | Recovered::DeleteRange { mod_rev, .. }
                     if hides =>
                 {
@@ -281,6 +299,8 @@ impl Run {
                 Recovered::Meta { kind, key, .. } => move_row(shared, kind, key, from, to),
                 Recovered::Compaction { .. } => true,
             };
+
+            // A copied record that is already obsolete counts toward the next rewrite.
             if !is_needed {
                 segment.dead.fetch_add(bytes, Ordering::Relaxed);
             }
@@ -290,17 +310,17 @@ impl Run {
     /// Subtracts the dropped records from each metadata row's count, and removes rows with none.
     pub fn forget_rows(&mut self, shared: &Shared) {
         let mut rows = shared.rows.lock();
-        for (id, dropped) in std::mem::take(&mut self.dropped) {
-            if let Some(row) = rows.get_mut(&id) {
+        for (name, dropped) in std::mem::take(&mut self.dropped) {
+            if let Some(row) = rows.get_mut(&name) {
                 row.copies -= dropped;
                 let Row {
                     copies,
-                    gone,
+                    is_deleted,
                     newest,
                 } = *row;
                 if copies == 0 {
-                    rows.remove(&id);
-                } else if copies == 1 && gone {
+                    rows.remove(&name);
+                } else if copies == 1 && is_deleted {
                     // The tombstone is the row's only remaining record, so it is obsolete too.
                     shared.note_dead(newest);
                 }
@@ -340,18 +360,19 @@ impl Output {
         self.end += (self.buffer.len() - before) as u64;
     }
 
-    /// Ends the new segment's records with a batch marker for the applied state `said`.
-    fn push_mark(&mut self, said: AppliedMark) {
+    /// Ends the new segment's records with a batch marker for the given applied state.
+    fn push_mark(&mut self, state: AppliedMark) {
         let Batch {
             records,
             crc: batch_crc,
         } = self.batch;
         let mark = frame::Mark {
-            said,
+            state,
             synced: 0,
             records,
             batch_crc,
         };
+
         let before = self.buffer.len();
         frame::encode_mark(&mut self.buffer, self.nonce, self.end, &mark);
         self.end += (self.buffer.len() - before) as u64;
@@ -361,8 +382,9 @@ impl Output {
     fn write(&mut self, bytes_min: usize) -> Result<(), Error> {
         if self.buffer.len() >= bytes_min {
             let at = self.end - self.buffer.len() as u64;
-            let write = self.file.write_all_at(&self.buffer, at);
-            write.map_err(Error::write("write", &self.path))?;
+            self.file
+                .write_all_at(&self.buffer, at)
+                .map_err(Error::write("write", &self.path))?;
             self.buffer.clear();
             if is_sync_due(at..self.end) {
                 self.file.sync().map_err(Error::write("sync", &self.path))?;

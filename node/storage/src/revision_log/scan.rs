@@ -124,12 +124,14 @@ impl Scanner<'_> {
         }
     }
 
+    /// Returns the next frame and moves past it. At an invalid frame, the position does not move.
     pub fn next(&mut self) -> Result<Step<'_>, Error> {
         let offset = self.position;
         let left = usize::try_from(self.limit - offset).unwrap_or(usize::MAX);
         if left == 0 {
             return Ok(Step::End);
         }
+
         let nonce = self.segment.nonce;
         let head = self.fill(offset, frame::HEADER_BYTES.min(left))?;
         let header = frame::decode_header(head, nonce, offset);
@@ -141,6 +143,7 @@ impl Scanner<'_> {
                 what: "invalid frame header",
             });
         };
+
         let frame_len = header.frame_len();
         if frame_len > left {
             return Ok(Step::Bad {
@@ -153,6 +156,7 @@ impl Scanner<'_> {
                 what: "a frame extends past the end of the segment",
             });
         }
+
         let is_valid = frame::body_is_whole(&header, &bytes[frame::HEADER_BYTES..], nonce, offset);
         if self.is_unreadable(offset, frame_len) {
             return Ok(Step::Bad { what: UNREADABLE });
@@ -162,6 +166,7 @@ impl Scanner<'_> {
                 what: "frame checksum mismatch",
             });
         }
+
         self.position = offset + frame_len as u64;
         let at = (offset - self.buffer_start) as usize;
         Ok(Step::Frame(Frame {
@@ -181,6 +186,7 @@ impl Scanner<'_> {
                 self.position = self.limit;
                 return Ok(false);
             }
+
             let nonce = self.segment.nonce;
             let head = self.fill(offset, frame::HEADER_BYTES)?;
             if frame::decode_header(head, nonce, offset).is_some() {
@@ -211,6 +217,7 @@ impl Scanner<'_> {
             }
             self.buffer_start = offset;
         }
+
         let at = (offset - self.buffer_start) as usize;
         Ok(&self.buffer[at..(at + len).min(self.buffer.len())])
     }

@@ -37,9 +37,9 @@ pub enum Scrubbed {
 pub struct Scrubber {
     shared: Arc<Shared>,
     /// The segments that the current pass has not verified yet, or `None` between passes.
-    left: Option<BTreeSet<u32>>,
+    remaining: Option<BTreeSet<u32>>,
     /// The nonce of the segment being read, and the offset of its next frame.
-    at: (u64, u64),
+    position: (u64, u64),
     /// The offset up to which that segment has been evicted from the page cache.
     evicted: u64,
     failures: u32,
@@ -49,8 +49,8 @@ impl Scrubber {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
         Self {
             shared,
-            left: None,
-            at: (0, 0),
+            remaining: None,
+            position: (0, 0),
             evicted: 0,
             failures: 0,
         }
@@ -70,24 +70,27 @@ impl Scrubber {
     pub fn step(&mut self, budget_bytes: u64) -> Result<Scrubbed, Error> {
         // Hold a pin, so that compaction does not delete the segment while it is being read.
         let _pin = LogReader::new(Arc::clone(&self.shared)).pin();
+
         let next = {
             let manifest = self.shared.manifest.lock();
             let all = || manifest.segments.iter().map(|it| it.id).collect();
-            let left = self.left.get_or_insert_with(all);
+            let remaining = self.remaining.get_or_insert_with(all);
             manifest
                 .segments
                 .iter()
-                .find(|it| left.contains(&it.id))
+                .find(|it| remaining.contains(&it.id))
                 .copied()
         };
         let Some(listed) = next else {
-            self.left = None;
+            self.remaining = None;
             return self.scrub_manifest().map(|()| Scrubbed::Finished);
         };
-        if self.at.0 != listed.nonce {
-            self.at = (listed.nonce, HEADER_BYTES);
+
+        if self.position.0 != listed.nonce {
+            self.position = (listed.nonce, HEADER_BYTES);
         }
-        let mut scrubbed = self.read_on(&listed, budget_bytes);
+        let mut scrubbed = self.scrub_segment(&listed, budget_bytes);
+
         self.failures = if scrubbed.is_ok() {
             0
         } else {
@@ -97,10 +100,12 @@ impl Scrubber {
             scrubbed = Err(Error::Corrupt {
                 path: segment::path(&self.shared.dir, listed.id),
                 segment: listed.id,
-                offset: self.at.1,
+                offset: self.position.1,
                 what: UNREADABLE,
             });
         }
+
+        // Skip the rest of a damaged segment, so that the pass continues.
         if let Err(error @ Error::Corrupt { .. }) = &scrubbed {
             self.shared.note_unreadable(error);
             self.finish(&listed);
@@ -108,9 +113,10 @@ impl Scrubber {
         scrubbed
     }
 
-    fn read_on(&mut self, listed: &Listed, budget_bytes: u64) -> Result<Scrubbed, Error> {
+    /// Verifies about `budget_bytes` of a segment from the current position, and advances it.
+    fn scrub_segment(&mut self, listed: &Listed, budget_bytes: u64) -> Result<Scrubbed, Error> {
         let disk = self.shared.disk.as_ref();
-        let from = self.at.1;
+        let from = self.position.1;
         let path = segment::path(&self.shared.dir, listed.id);
         let file = recover::open_listed(disk, &path, listed, OpenMode::ReadOnly)?;
         let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
@@ -133,8 +139,8 @@ impl Scrubber {
         let mut needed = target(from.saturating_add(budget_bytes));
         let at = loop {
             if needed > self.evicted {
-                let dropped = file.drop_cache(self.evicted, needed - self.evicted);
-                dropped.map_err(Error::read(&path))?;
+                file.drop_cache(self.evicted, needed - self.evicted)
+                    .map_err(Error::read(&path))?;
                 self.evicted = needed;
             }
 
@@ -149,7 +155,8 @@ impl Scrubber {
         if at == end && listed.len > 0 {
             verify::outline(&opened, listed)?;
         }
-        self.at.1 = at;
+
+        self.position.1 = at;
         if at == end {
             self.finish(listed);
         }
@@ -157,8 +164,8 @@ impl Scrubber {
     }
 
     fn finish(&mut self, listed: &Listed) {
-        self.left.get_or_insert_default().remove(&listed.id);
-        self.at.1 = HEADER_BYTES;
+        self.remaining.get_or_insert_default().remove(&listed.id);
+        self.position.1 = HEADER_BYTES;
         self.failures = 0;
     }
 
@@ -166,6 +173,7 @@ impl Scrubber {
     fn scrub_manifest(&self) -> Result<(), Error> {
         let Shared { disk, dir, .. } = &*self.shared;
         let mut manifest = self.shared.manifest.lock();
+
         let is_intact = |path: String| {
             (0..FAILURES_MAX).any(|_| matches!(Manifest::read_file(&**disk, &path), Ok(Some(_))))
         };
@@ -174,6 +182,7 @@ impl Scrubber {
         {
             return Ok(());
         }
+
         self.shared.check()?;
         tracing::warn!(
             dir,

@@ -45,19 +45,22 @@ pub(super) fn seal(
     syncs: IndexSyncs,
 ) -> Result<(Trailer, u64), Error> {
     let (trailer, mut writer) = write_index(segment, data_end, syncs)?;
+
+    // Read the header, records and index back, to compute the checksum of each full chunk.
     let table_at = writer.position;
     let mut sums = ChunkSums::default();
     let mut buffer = chunk_buffer(table_at);
-    let mut at = 0;
-    while at < table_at {
-        let want = buffer.len().min((table_at - at) as usize);
-        let read = read_full(segment.file, &mut buffer[..want], at);
+    let mut read_to = 0;
+    while read_to < table_at {
+        let want = buffer.len().min((table_at - read_to) as usize);
+        let read = read_full(segment.file, &mut buffer[..want], read_to);
         if read.map_err(Error::read(segment.path))? < want {
-            return Err(segment.corrupt(at, "previously written data is missing"));
+            return Err(segment.corrupt(read_to, "previously written data is missing"));
         }
         sums.add(&buffer[..want]);
-        at += want as u64;
+        read_to += want as u64;
     }
+
     writer.frame(Kind::Chunks, |body| {
         body.extend_from_slice(&data_end.to_le_bytes());
         body.extend_from_slice(&(CHUNK_BYTES as u64).to_le_bytes());
@@ -65,12 +68,14 @@ pub(super) fn seal(
             body.extend_from_slice(&sum.to_le_bytes());
         }
     })?;
+
     // A trailer implies a complete footer, so sync the footer first. If a power loss kept only the
     // trailer, version 0.2.0 would report an intact segment as damaged after a rollback.
     segment
         .file
         .sync()
         .map_err(Error::write("sync", segment.path))?;
+
     let trailer = Trailer {
         table_at,
         ..trailer
@@ -85,6 +90,8 @@ pub(super) fn seal(
     Ok((trailer, writer.position + TRAILER_BYTES))
 }
 
+/// Reads back and verifies the records, and writes their index after them. Returns the trailer,
+/// which still lacks `table_at`, and a writer for the next frame.
 fn write_index<'s>(
     segment: &'s Opened<'s>,
     data_end: u64,
@@ -100,19 +107,21 @@ fn write_index<'s>(
         syncs,
         frame: Vec::new(),
     };
+
     let mut block = Vec::with_capacity(INDEX_BLOCK_BYTES * 2);
     let mut scanner = segment.scan(HEADER_BYTES, data_end);
-    while let Some(found) = scanner.frame()? {
-        let Frame { offset, header, .. } = found;
-        note_in_trailer(&mut trailer, &header, found.body())
+    while let Some(frame) = scanner.frame()? {
+        let Frame { offset, header, .. } = frame;
+        note_in_trailer(&mut trailer, &header, frame.body())
             .ok_or_else(|| segment.corrupt(offset, "invalid record body"))?;
-        if encode_entry(&mut block, &header, offset, found.body()) {
+        if encode_entry(&mut block, &header, offset, frame.body()) {
             trailer.entries += 1;
         }
         if block.len() >= INDEX_BLOCK_BYTES {
             writer.index(data_end, &mut block)?;
         }
     }
+
     if !block.is_empty() {
         writer.index(data_end, &mut block)?;
     }
@@ -122,10 +131,11 @@ fn write_index<'s>(
 /// Updates the trailer's summary with one frame. Returns `None` if the body is invalid.
 fn note_in_trailer(trailer: &mut Trailer, header: &Header, body: &[u8]) -> Option<()> {
     if header.kind == Kind::Mark {
-        trailer.last_mark = Some(frame::decode_mark(body)?.said);
+        trailer.last_mark = Some(frame::decode_mark(body)?.state);
         trailer.marks += 1;
         return Some(());
     }
+
     match frame::decode_record(header, body)? {
         Record::Put { mod_rev, .. }
         | Record::Delete { mod_rev, .. }
@@ -175,24 +185,26 @@ pub(super) fn visit_index(
 ) -> Result<(), Error> {
     let mut scanner = segment.scan(trailer.data_end, trailer.table_at);
     let mut entries = 0;
-    while let Some(found) = scanner.frame()? {
-        let corrupt = |what| segment.corrupt(found.offset, what);
-        let body = found.body();
-        if found.header.kind != Kind::Index || data_end(body) != Some(trailer.data_end) {
+    while let Some(frame) = scanner.frame()? {
+        let corrupt = |what| segment.corrupt(frame.offset, what);
+        let body = frame.body();
+        if frame.header.kind != Kind::Index || data_end(body) != Some(trailer.data_end) {
             return Err(corrupt("invalid index frame"));
         }
+
         let mut block = &body[8..];
         while !block.is_empty() {
             let (header, location, item) = decode_entry(&mut block, segment.id)
                 .ok_or_else(|| corrupt("invalid index entry"))?;
-            let found = recovered(&header, item, location);
+            let record = recovered(&header, item, location);
             visit(
-                found.ok_or_else(|| corrupt("invalid index entry"))?,
+                record.ok_or_else(|| corrupt("invalid index entry"))?,
                 location,
             );
             entries += 1;
         }
     }
+
     if entries != trailer.entries {
         return Err(segment.corrupt(trailer.data_end, "wrong number of index entries"));
     }
@@ -205,6 +217,8 @@ pub(super) fn data_end(body: &[u8]) -> Option<u64> {
     body.get(..8).map(|bytes| u64_at(bytes, 0))
 }
 
+/// Removes the first index entry from `block`. Returns the record's header, its location in segment
+/// `id`, and its body without a put's value. The index does not store the header's `body_crc`.
 pub(super) fn decode_entry<'b>(
     block: &mut &'b [u8],
     id: u32,
@@ -216,8 +230,10 @@ pub(super) fn decode_entry<'b>(
     if body_len as usize > frame::BODY_BYTES_MAX || item_len > body_len as usize {
         return None;
     }
+
     let (item, rest) = rest.split_at_checked(item_len)?;
     *block = rest;
+
     let header = Header {
         kind,
         body_len,
@@ -289,18 +305,20 @@ pub(super) fn read_chunk_table(
 ) -> Result<Vec<u32>, Error> {
     let mut scanner = segment.scan(trailer.table_at, len - TRAILER_BYTES);
     let corrupt = || segment.corrupt(trailer.table_at, "invalid chunk table");
-    let Step::Frame(found) = scanner.next()? else {
+    let Step::Frame(frame) = scanner.next()? else {
         return Err(corrupt());
     };
-    let body = found.body();
-    let expected = TABLE_FIXED_BYTES + trailer.table_at as usize / CHUNK_BYTES * 4;
-    let ours = found.header.kind == Kind::Chunks
-        && body.len() == expected
+
+    let body = frame.body();
+    let expected_len = TABLE_FIXED_BYTES + trailer.table_at as usize / CHUNK_BYTES * 4;
+    let is_valid = frame.header.kind == Kind::Chunks
+        && body.len() == expected_len
         && data_end(body) == Some(trailer.data_end)
         && u64_at(body, 8) == CHUNK_BYTES as u64;
-    if !ours {
+    if !is_valid {
         return Err(corrupt());
     }
+
     Ok(body[TABLE_FIXED_BYTES..]
         .chunks_exact(4)
         .map(|sum| u32_at(sum, 0))
@@ -311,19 +329,20 @@ pub(super) fn read_chunk_table(
 /// of a received snapshot.
 pub(super) fn verify(segment: &Opened<'_>, trailer: &Trailer, len: u64) -> Result<(), Error> {
     let mut scanner = segment.scan(HEADER_BYTES, len - TRAILER_BYTES);
-    while let Some(found) = scanner.frame()? {
-        let Frame { offset, header, .. } = found;
+    while let Some(frame) = scanner.frame()? {
+        let Frame { offset, header, .. } = frame;
         let is_data = offset < trailer.data_end;
-        let ours = match header.kind {
+        let is_valid = match header.kind {
             Kind::Index => !is_data && offset < trailer.table_at,
             Kind::Chunks => offset == trailer.table_at,
-            Kind::Mark => is_data && frame::decode_mark(found.body()).is_some(),
-            _ => is_data && frame::decode_record(&header, found.body()).is_some(),
+            Kind::Mark => is_data && frame::decode_mark(frame.body()).is_some(),
+            _ => is_data && frame::decode_record(&header, frame.body()).is_some(),
         };
-        if !ours {
+        if !is_valid {
             return Err(segment.corrupt(offset, "invalid or misplaced frame"));
         }
     }
+
     read_chunk_table(segment, trailer, len)?;
     visit_index(segment, trailer, &mut |_, _| {})
 }
@@ -340,6 +359,7 @@ pub(super) fn verify_from(
             start = start.max(location.offset());
         }
     })?;
+
     let mut scanner = segment.scan(start, trailer.data_end);
     while scanner.frame()?.is_some() {}
     Ok(())
@@ -383,9 +403,12 @@ impl FrameWriter<'_> {
             out.extend_from_slice(&data_end.to_le_bytes());
             out.append(block);
         })?;
+
         if self.syncs == IndexSyncs::InPieces && is_sync_due(start..self.position) {
-            let synced = self.segment.file.sync();
-            synced.map_err(Error::write("sync", self.segment.path))?;
+            self.segment
+                .file
+                .sync()
+                .map_err(Error::write("sync", self.segment.path))?;
         }
         Ok(())
     }
@@ -399,8 +422,11 @@ impl FrameWriter<'_> {
             kind,
             fill,
         );
-        let write = self.segment.file.write_all_at(&self.frame, self.position);
-        write.map_err(Error::write("write", self.segment.path))?;
+
+        self.segment
+            .file
+            .write_all_at(&self.frame, self.position)
+            .map_err(Error::write("write", self.segment.path))?;
         self.position += self.frame.len() as u64;
         Ok(())
     }

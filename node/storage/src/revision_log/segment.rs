@@ -114,6 +114,7 @@ pub(super) fn encode_header(id: u32, nonce: u64) -> [u8; HEADER_BYTES as usize] 
 pub(super) fn read_header(file: &dyn File, path: &str, id: u32) -> Result<(u32, u64), Error> {
     let mut header = [0; HEADER_BYTES as usize];
     let read = read_full(file, &mut header, 0).map_err(Error::read(path))?;
+
     let corrupt = |what| Error::Corrupt {
         path: path.to_owned(),
         segment: id,
@@ -126,6 +127,8 @@ pub(super) fn read_header(file: &dyn File, path: &str, id: u32) -> Result<(u32, 
     if crc32c(&header[..60]) != u32_at(&header, 60) {
         return Err(corrupt("segment header checksum mismatch"));
     }
+
+    // Check the version after the checksum, so that damage is not mistaken for a newer format.
     check_version(path, &header)?;
     Ok((u32_at(&header, 12), u64_at(&header, 16)))
 }
@@ -162,6 +165,7 @@ impl Trailer {
         out.extend_from_slice(&TRAILER_MAGIC);
         out.extend_from_slice(&FORMAT.to_le_bytes());
         out.extend_from_slice(&[u8::from(self.last_mark.is_some()), 0, 0, 0, 0, 0]);
+
         for number in [
             nonce,
             self.data_end,
@@ -175,6 +179,7 @@ impl Trailer {
             out.extend_from_slice(&number.to_le_bytes());
         }
         frame::encode_applied(&mut out, &self.last_mark.unwrap_or_default());
+
         out.resize(TRAILER_BYTES as usize - 4, 0);
         let crc = crc32c(&out);
         out.extend_from_slice(&crc.to_le_bytes());
@@ -182,14 +187,15 @@ impl Trailer {
     }
 
     fn decode(bytes: &[u8], nonce: u64) -> Option<Self> {
-        let whole = bytes.len() == TRAILER_BYTES as usize
+        let is_intact = bytes.len() == TRAILER_BYTES as usize
             && bytes[..8] == TRAILER_MAGIC
             && crc32c(&bytes[..124]) == u32_at(bytes, 124)
             && u64_at(bytes, 16) == nonce;
-        if !whole {
+        if !is_intact {
             return None;
         }
-        let said = frame::decode_applied(&bytes[80..112])?;
+
+        let last_mark = frame::decode_applied(&bytes[80..112])?;
         Some(Self {
             data_end: u64_at(bytes, 24),
             entries: u64_at(bytes, 32),
@@ -197,7 +203,7 @@ impl Trailer {
             revisions: (u64_at(bytes, 48), u64_at(bytes, 56)),
             compacted: u64_at(bytes, 64),
             marks: u64_at(bytes, 72),
-            last_mark: (bytes[10] == 1).then_some(said),
+            last_mark: (bytes[10] == 1).then_some(last_mark),
         })
     }
 }
@@ -210,17 +216,19 @@ pub(super) fn read_trailer(segment: &Opened<'_>, len: u64) -> Result<Option<Trai
     else {
         return Ok(None);
     };
+
     let mut bytes = [0; TRAILER_BYTES as usize];
     let read = read_full(segment.file, &mut bytes, at).map_err(Error::read(segment.path))?;
     let Some(trailer) = Trailer::decode(&bytes[..read], segment.nonce) else {
         return Ok(None);
     };
     check_version(segment.path, &bytes)?;
+
     // Inconsistent offsets mean damage, even if the checksum matches.
-    let ordered = HEADER_BYTES <= trailer.data_end
+    let is_ordered = HEADER_BYTES <= trailer.data_end
         && trailer.data_end <= trailer.table_at
         && trailer.table_at < at;
-    Ok(ordered.then_some(trailer))
+    Ok(is_ordered.then_some(trailer))
 }
 
 /// Reads the trailer of a segment that must be sealed. A missing trailer is [`Error::Corrupt`].
@@ -242,6 +250,7 @@ pub(super) fn create(
     if disk.exists(path).map_err(Error::read(path))? {
         disk.remove(path).map_err(Error::write("remove", path))?;
     }
+
     let file = disk
         .open(path, CreateNew)
         .map_err(Error::write("create", path))?;

@@ -73,7 +73,7 @@ pub(super) struct View {
 pub(super) struct MarkPoint {
     pub segment: u32,
     pub end: u64,
-    pub said: AppliedMark,
+    pub state: AppliedMark,
     pub compacted: u64,
     pub revision: u64,
     /// If set, the segment is sealed after this batch, and the log continues in the given segment.
@@ -106,7 +106,7 @@ pub(super) struct Progress {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Row {
     pub newest: Location,
-    pub gone: bool,
+    pub is_deleted: bool,
     /// The number of this row's records on disk or in the tail, including the latest. A tombstone
     /// can be dropped only when it is the only one left. Otherwise an older record would reappear.
     pub copies: u32,
@@ -139,22 +139,22 @@ pub(super) fn note_row(
     kind: MetaKind,
     key: &[u8],
     newest: Location,
-    gone: bool,
+    is_deleted: bool,
 ) -> Option<Location> {
     let first = Row {
         newest,
-        gone,
+        is_deleted,
         copies: 0,
     };
     let row = rows.entry(RowName::new(kind, key)).or_insert(first);
-    let before = std::mem::replace(
+    let previous = std::mem::replace(
         row,
         Row {
             copies: row.copies + 1,
             ..first
         },
     );
-    (before.copies > 0).then_some(before.newest)
+    (previous.copies > 0).then_some(previous.newest)
 }
 
 impl Shared {
@@ -177,6 +177,7 @@ impl Shared {
         Error::Stopped { first }
     }
 
+    /// Records corruption as damage of its segment. A failed read only prompts the scrubber.
     pub fn note_unreadable(&self, error: &Error) {
         match error {
             &Error::Corrupt {
@@ -216,7 +217,7 @@ impl Shared {
     pub fn is_synced(&self, location: Location) -> bool {
         let view = self.view.read();
         let segment = view.segments.get(&location.segment());
-        segment.is_some_and(|s| location.end() <= s.synced.load(Ordering::Acquire))
+        segment.is_some_and(|it| location.end() <= it.synced.load(Ordering::Acquire))
     }
 
     pub fn synced_bytes(&self, id: u32) -> u64 {
@@ -246,7 +247,8 @@ impl Shared {
             in_use: view.tail.bytes(),
             dead_always: (2 + u64::from(self.hold.get().is_some())) * self.options.segment_bytes,
         };
-        for segment in view.segments.values().filter(|s| !s.is_retired()) {
+
+        for segment in view.segments.values().filter(|it| !it.is_retired()) {
             let len = segment.len.load(Ordering::Relaxed);
             let dead = segment.dead.load(Ordering::Relaxed);
             sizes.total += len;

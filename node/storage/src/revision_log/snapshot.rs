@@ -80,6 +80,7 @@ impl Contents {
             let count = u32::try_from(count).expect("a snapshot has far fewer than 2^32 parts");
             out.extend_from_slice(&count.to_le_bytes());
         }
+
         frame::encode_applied(&mut out, &self.mark);
         out.extend_from_slice(&self.meta);
         for file in &self.files {
@@ -90,6 +91,7 @@ impl Contents {
         for sum in self.files.iter().flat_map(|file| &file.sums) {
             out.extend_from_slice(&sum.to_le_bytes());
         }
+
         let digest = digest::digest(&SHA256, &out).as_ref().to_vec();
         out.extend_from_slice(&digest);
         out
@@ -100,11 +102,11 @@ impl Contents {
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let refuse = |what| Error::SnapshotRefused { what };
         let damaged = || refuse("its manifest is damaged");
-        let body = bytes
+        let body_len = bytes
             .len()
             .checked_sub(DIGEST_BYTES)
             .filter(|len| *len >= FIXED_BYTES);
-        let (body, digest) = bytes.split_at(body.ok_or_else(damaged)?);
+        let (body, digest) = bytes.split_at(body_len.ok_or_else(damaged)?);
         if body[..8] != MAGIC || digest::digest(&SHA256, body).as_ref() != digest {
             return Err(damaged());
         }
@@ -113,23 +115,28 @@ impl Contents {
                 "this version does not support its format; upgrade this member",
             ));
         }
-        let count = u32_at(body, 20) as usize;
+
+        let file_count = u32_at(body, 20) as usize;
         let meta_len = u32_at(body, 24) as usize;
         let mark = frame::decode_applied(&body[32..]).ok_or_else(damaged)?;
         let rest = &body[FIXED_BYTES..];
         let (meta, rest) = rest.split_at_checked(meta_len).ok_or_else(damaged)?;
-        let table = count.checked_mul(FILE_BYTES).ok_or_else(damaged)?;
-        let (table, mut sums) = rest.split_at_checked(table).ok_or_else(damaged)?;
-        let mut files = Vec::with_capacity(count);
+        let table_len = file_count.checked_mul(FILE_BYTES).ok_or_else(damaged)?;
+        let (table, mut sums) = rest.split_at_checked(table_len).ok_or_else(damaged)?;
+
+        let mut files = Vec::with_capacity(file_count);
         for entry in table.chunks_exact(FILE_BYTES) {
             let len = u64_at(entry, 8);
-            let bytes = usize::try_from(len.div_ceil(CHUNK_BYTES as u64))
+            let sums_len = usize::try_from(len.div_ceil(CHUNK_BYTES as u64))
                 .ok()
                 .and_then(|chunks| chunks.checked_mul(4))
                 .ok_or_else(damaged)?;
-            let (own, later) = sums.split_at_checked(bytes).ok_or_else(damaged)?;
+            let (file_sums, later) = sums.split_at_checked(sums_len).ok_or_else(damaged)?;
             sums = later;
-            let sums = own.chunks_exact(4).map(|sum| u32_at(sum, 0)).collect();
+            let sums = file_sums
+                .chunks_exact(4)
+                .map(|sum| u32_at(sum, 0))
+                .collect();
             let nonce = u64_at(entry, 0);
             let compacted_at = u64_at(entry, 16);
             files.push(SnapshotFile {
@@ -139,6 +146,7 @@ impl Contents {
                 sums,
             });
         }
+
         if !sums.is_empty() {
             return Err(damaged());
         }
@@ -179,10 +187,10 @@ impl Contents {
 }
 
 pub(super) fn id_of(manifest: &[u8]) -> SnapshotId {
-    let digest = manifest.len().saturating_sub(DIGEST_BYTES);
+    let digest_at = manifest.len().saturating_sub(DIGEST_BYTES);
     SnapshotId(
         manifest
-            .get(digest..digest + 8)
+            .get(digest_at..digest_at + 8)
             .map_or(0, |bytes| u64_at(bytes, 0)),
     )
 }
@@ -210,13 +218,13 @@ impl Snapshotter {
         progress
             .marks
             .back()
-            .map_or(progress.synced, |mark| mark.said)
+            .map_or(progress.synced, |mark| mark.state)
     }
 
     /// Takes a snapshot of the last durable applied state, from which `meta` computes the metadata.
     /// Copies at most one segment, and the log stays writable during the copy.
     pub fn take(&self, meta: impl FnOnce(&AppliedMark) -> Vec<u8>) -> Result<Snapshot, Error> {
-        self.take_whole(meta)
+        self.create(meta)
             .inspect_err(|error| self.shared.note_unreadable(error))
     }
 
@@ -225,7 +233,7 @@ impl Snapshotter {
         self.shared.suspect_damage();
     }
 
-    fn take_whole(&self, meta: impl FnOnce(&AppliedMark) -> Vec<u8>) -> Result<Snapshot, Error> {
+    fn create(&self, meta: impl FnOnce(&AppliedMark) -> Vec<u8>) -> Result<Snapshot, Error> {
         let shared = &self.shared;
         let number = shared.allocate_segment();
         let dir = Directory {
@@ -236,6 +244,8 @@ impl Snapshotter {
             .disk
             .create_dir(&dir.path)
             .map_err(|e| aborted(e, "create", &dir.path))?;
+
+        // Only the linking blocks the flusher. The slow reading and copying come after it.
         let linked = link(shared, &dir)?;
         let mut files = Vec::new();
         for (at, listed) in linked.sealed.iter().enumerate() {
@@ -244,6 +254,7 @@ impl Snapshotter {
         if let Some(tail) = &linked.tail {
             files.push(copy_tail(&dir, files.len(), tail)?);
         }
+
         let contents = Contents {
             mark: linked.mark,
             meta: meta(&linked.mark),
@@ -292,6 +303,7 @@ fn link(shared: &Shared, dir: &Directory) -> Result<Linked, Error> {
             .hard_link(&from, &to)
             .map_err(|e| aborted(e, "link", &to))?;
     }
+
     let tail = if flush.written > HEADER_BYTES {
         let path = segment::path(&shared.dir, flush.id);
         let file = shared
@@ -307,6 +319,7 @@ fn link(shared: &Shared, dir: &Directory) -> Result<Linked, Error> {
     } else {
         None
     };
+
     let progress = shared.progress.lock();
     Ok(Linked {
         mark: progress.synced,
@@ -323,6 +336,7 @@ fn describe(dir: &Directory, at: usize, listed: &Listed) -> Result<SnapshotFile,
     let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
     let trailer = segment::sealed_trailer(&opened, listed.len)?;
     let mut sums = seal::read_chunk_table(&opened, &trailer, listed.len)?;
+
     let mut buffer = seal::chunk_buffer(listed.len);
     let unlisted_at = (sums.len() * CHUNK_BYTES) as u64;
     let mut offset = unlisted_at;
@@ -335,8 +349,10 @@ fn describe(dir: &Directory, at: usize, listed: &Listed) -> Result<SnapshotFile,
         sums.push(crc32c(&buffer[..want]));
         offset += want as u64;
     }
+
     // Verify the frames in these last chunks, or damage in them would get a valid chunk checksum.
     seal::verify_from(&opened, &trailer, unlisted_at)?;
+
     let Listed {
         nonce,
         len,
@@ -358,14 +374,17 @@ fn copy_tail(dir: &Directory, at: usize, tail: &UnsealedTail) -> Result<Snapshot
     if !has_room(dir.disk(), 2 * tail.end).map_err(Error::read(&path))? {
         return Err(aborted(ErrorKind::StorageFull.into(), "copy", &path));
     }
-    let file = dir.disk().open(&path, OpenMode::CreateNew);
-    let file = file.map_err(|e| aborted(e, "create", &path))?;
+    let file = dir
+        .disk()
+        .open(&path, OpenMode::CreateNew)
+        .map_err(|e| aborted(e, "create", &path))?;
+
     let mut buffer = vec![0; tail.end.min(UNSYNCED_BYTES_MAX) as usize];
     let mut offset = 0;
     while offset < tail.end {
         let want = (tail.end - offset).min(UNSYNCED_BYTES_MAX) as usize;
-        let read = read_full(tail.file.as_ref(), &mut buffer[..want], offset);
-        let read = read.map_err(Error::read(&path))?;
+        let read = read_full(tail.file.as_ref(), &mut buffer[..want], offset)
+            .map_err(Error::read(&path))?;
         file.write_all_at(&buffer[..read], offset)
             .map_err(|e| aborted(e, "write", &path))?;
         if is_sync_due(offset..offset + want as u64) {
@@ -373,6 +392,7 @@ fn copy_tail(dir: &Directory, at: usize, tail: &UnsealedTail) -> Result<Snapshot
         }
         offset += want as u64;
     }
+
     // Sealing reads every record back, which also verifies the copy.
     let opened = Opened::new(file.as_ref(), &path, tail.id, tail.nonce);
     let (_, len) =
@@ -462,9 +482,10 @@ impl Snapshot {
             .disk()
             .open(&path, OpenMode::ReadOnly)
             .map_err(Error::read(&path))?;
+
         let mut wire = vec![RAW; 1 + place.len];
-        let read = read_full(file.as_ref(), &mut wire[1..], place.offset);
-        let read = read.map_err(Error::read(&path))?;
+        let read =
+            read_full(file.as_ref(), &mut wire[1..], place.offset).map_err(Error::read(&path))?;
         if read < place.len || crc32c(&wire[1..]) != place.sum {
             let offset = place.offset;
             let what = "chunk checksum mismatch";
@@ -478,6 +499,7 @@ impl Snapshot {
                 what,
             });
         }
+
         if compress {
             let packed = lz4_flex::block::compress(&wire[1..]);
             if packed.len() < place.len {

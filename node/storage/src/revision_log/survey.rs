@@ -56,10 +56,12 @@ pub(super) struct Lost {
 }
 
 impl Lost {
+    /// Describes a damaged record from its index entry and from its remaining bytes on disk.
     fn new(segment: &Opened<'_>, header: Header, location: Location, head: &[u8]) -> Self {
         let mut bytes = vec![0; header.frame_len()];
         read_around(segment.file, &mut bytes, location.offset());
-        let survivor = frame::decode_header(&bytes, segment.nonce, location.offset());
+        let intact_header = frame::decode_header(&bytes, segment.nonce, location.offset());
+
         let lost = Self {
             location,
             header,
@@ -68,8 +70,11 @@ impl Lost {
             is_obsolete: AtomicBool::new(false),
             nonce: segment.nonce,
             checksums: [0, 4].map(|at| u32_at(&bytes, at)),
-            is_header_intact: survivor.is_some(),
+            is_header_intact: intact_header.is_some(),
         };
+
+        // No peer is needed if the index has the entire body, or if the body on disk still matches
+        // one of the checksums.
         lost.complete(head, Origin::Copy);
         lost.complete(
             &bytes[frame::HEADER_BYTES..][..header.body_len as usize],
@@ -87,6 +92,7 @@ impl Lost {
         if body.len() != self.header.body_len as usize || !body.starts_with(&self.head) {
             return false;
         }
+
         let mut bytes = Vec::new();
         let offset = self.location.offset();
         let fill = |out: &mut Vec<u8>| out.extend_from_slice(body);
@@ -95,6 +101,9 @@ impl Lost {
             body_crc,
             ..self.header
         };
+
+        // One matching checksum proves the body. A verified copy needs no proof if the header is
+        // damaged, because both checksums may then be wrong.
         let is_proved = self.checksums[0] == u32_at(&bytes, 0) || self.checksums[1] == body_crc;
         (is_proved || origin == Origin::Copy && !self.is_header_intact)
             && frame::decode_record(&header, body).is_some()
@@ -114,19 +123,20 @@ impl Survey {
     /// Reads the entire segment. Fails unless it can account for every record.
     pub fn of_damaged(segment: &Opened<'_>, listed: &Listed) -> Result<Self, Error> {
         let frames_end = listed.len.saturating_sub(TRAILER_BYTES).max(HEADER_BYTES);
-        let mut found = Surveyor {
+        let mut surveyor = Surveyor {
             end: HEADER_BYTES,
             ..Surveyor::default()
         };
-        segment.visit_intact(frames_end, &mut |frame| found.frame(segment, frame))?;
-        found.skip_to(frames_end);
-        let first = found.gaps.first().map_or(frames_end, |gap| gap.start);
-        found.data_end = found.data_end.or_else(|| found.footer_start(segment));
+        segment.visit_intact(frames_end, &mut |frame| surveyor.frame(segment, frame))?;
+        surveyor.skip_to(frames_end);
+
+        let first_gap_at = surveyor.gaps.first().map_or(frames_end, |gap| gap.start);
+        surveyor.data_end = surveyor.data_end.or_else(|| surveyor.footer_start(segment));
         let trailer = segment::read_trailer(segment, listed.len).ok().flatten();
         let what = "both the records and the footer are incomplete";
-        found
+        surveyor
             .finish(trailer)
-            .ok_or_else(|| segment.corrupt(first, what))
+            .ok_or_else(|| segment.corrupt(first_gap_at, what))
     }
 
     /// Visits about `budget_bytes` of frames from offset `from` on, and returns the next offset. A
@@ -142,27 +152,31 @@ impl Survey {
             let invalid = || segment.corrupt(at.offset(), "invalid record body");
             visit(header, body, at).ok_or_else(invalid)
         };
+
+        // In a gap, visit all of its lost records, regardless of the budget.
         let gap = self.gaps.iter().find(|gap| gap.end > from);
         if let Some(gap) = gap.filter(|gap| gap.start <= from) {
             for lost in self
                 .lost
                 .iter()
-                .filter(|it| gap.contains(&it.location.offset()))
+                .filter(|lost| gap.contains(&lost.location.offset()))
             {
                 let body = lost.record.get().map_or(&*lost.head, Stored::body);
                 visit(&lost.header, body, lost.location)?;
             }
             return Ok(gap.end);
         }
+
+        // Otherwise read the valid frames up to the next gap.
         let mut scanner = segment.scan(from, gap.map_or(self.data_end, |gap| gap.start));
         while scanner.position() - from < budget_bytes
-            && let Some(found) = scanner.frame()?
+            && let Some(frame) = scanner.frame()?
         {
-            let len = u32::try_from(found.bytes.len()).expect("frames are below 4 GiB");
+            let len = u32::try_from(frame.bytes.len()).expect("frames are below 4 GiB");
             visit(
-                &found.header,
-                found.body(),
-                Location::new(segment.id, found.offset, len),
+                &frame.header,
+                frame.body(),
+                Location::new(segment.id, frame.offset, len),
             )?;
         }
         Ok(scanner.position())
@@ -195,15 +209,20 @@ impl Surveyor {
         }
     }
 
+    /// Notes a valid frame, and the gap before it if there is one.
     fn frame(&mut self, segment: &Opened<'_>, frame: &Frame<'_>) {
         self.skip_to(frame.offset);
         self.end = frame.offset + frame.bytes.len() as u64;
+
         let body = frame.body();
         match frame.header.kind {
-            Kind::Mark => self.mark = frame::decode_mark(body).map(|mark| (mark.said, self.end)),
+            Kind::Mark => self.mark = frame::decode_mark(body).map(|mark| (mark.state, self.end)),
             Kind::Chunks => self.data_end = seal::data_end(body),
             Kind::Index => {
                 self.data_end = seal::data_end(body);
+
+                // The index follows all records, so their gaps are known by now. A record that
+                // starts in a gap is lost.
                 let mut block = body.get(8..).unwrap_or_default();
                 while let Some((header, at, head)) = seal::decode_entry(&mut block, segment.id) {
                     let next = self.gaps.partition_point(|gap| gap.end <= at.offset());
@@ -231,21 +250,26 @@ impl Surveyor {
         matches!(header.kind, Kind::Index | Kind::Chunks).then_some(offset)
     }
 
+    /// Returns the survey, or `None` if a record may be missing from it.
     fn finish(self, trailer: Option<Trailer>) -> Option<Survey> {
         let data_end = trailer.map(|it| it.data_end).or(self.data_end)?;
         let in_data = self.gaps.iter().filter(|gap| gap.start < data_end);
         let gaps = Vec::from_iter(in_data.map(|gap| gap.start..gap.end.min(data_end)));
+
         let last_mark = match trailer {
             Some(trailer) => {
                 let is_complete = self.records + self.lost.len() as u64 == trailer.entries;
                 is_complete.then_some(trailer.last_mark)?
             }
             None => {
+                // Without the trailer's count, the last mark must end the records, and either the
+                // records or the footer must have no gap.
                 let (mark, mark_end) = self.mark?;
                 let has_footer = self.gaps.iter().all(|gap| gap.end <= data_end);
                 (mark_end == data_end && (gaps.is_empty() || has_footer)).then_some(Some(mark))?
             }
         };
+
         Some(Survey {
             data_end,
             last_mark,

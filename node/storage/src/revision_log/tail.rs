@@ -97,6 +97,7 @@ impl Tail {
         if self.open.len() + frame.len() > CHUNK_BYTES {
             self.freeze();
         }
+
         if frame.len() > CHUNK_BYTES {
             self.open = std::mem::take(frame);
             self.freeze();
@@ -135,11 +136,13 @@ impl Tail {
 
     /// Returns the frame at `offset`, or `None` if it is only on disk.
     pub fn get(&self, segment: u32, offset: u64, len: u32) -> Option<Chunk> {
+        // The open chunk is still growing, so its bytes are copied instead of shared.
         if segment == self.segment && offset >= self.open_start {
             let at = usize::try_from(offset - self.open_start).ok()?;
             let frame = self.open.get(at..at.checked_add(len as usize)?)?;
             return Some(Chunk::new(segment, offset, Bytes::copy_from_slice(frame)));
         }
+
         let chunk = self.frozen_at(segment, offset)?;
         let end = offset + u64::from(len);
         (end <= chunk.end()).then(|| chunk.frames(offset, end))
@@ -148,7 +151,7 @@ impl Tail {
     fn frozen_at(&self, segment: u32, offset: u64) -> Option<&Chunk> {
         let after = self
             .frozen
-            .partition_point(|c| (c.segment, c.start) <= (segment, offset));
+            .partition_point(|chunk| (chunk.segment, chunk.start) <= (segment, offset));
         // The preceding chunk may belong to an earlier segment. Then the frame is only on disk.
         let chunk = self.frozen.get(after.checked_sub(1)?)?;
         (chunk.segment == segment && offset < chunk.end()).then_some(chunk)
@@ -164,8 +167,9 @@ impl Tail {
             );
             self.freeze();
         }
+
         let mut chunks = Vec::new();
-        for chunk in self.frozen.iter().filter(|c| c.segment == segment) {
+        for chunk in self.frozen.iter().filter(|it| it.segment == segment) {
             let start = chunk.start.max(from);
             let end = chunk.end().min(to);
             if start < end {
@@ -181,12 +185,14 @@ impl Tail {
             if (chunk.segment, chunk.start) >= (segment, end) {
                 break;
             }
+
             // The segment's length includes the durable part, so the quota would count it twice.
             if chunk.segment == segment && chunk.end() > end {
                 self.frozen_bytes -= end - chunk.start;
                 *chunk = chunk.frames(end, chunk.end());
                 break;
             }
+
             self.frozen_bytes -= chunk.len;
             self.frozen.pop_front();
         }

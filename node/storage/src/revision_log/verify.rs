@@ -43,24 +43,30 @@ pub fn verify(disk: &dyn Disk, dir: &str, synced_min: LogIndex) -> Vec<String> {
         Ok(None) => return vec![format!("{} is missing", manifest::path(dir))],
         Err(error) => return vec![error.without_remedy()],
     };
+
     let mut mark = manifest.installed.as_ref().map(|it| it.mark);
     let mut check = |listed: &Listed| -> Result<(), Error> {
         let path = segment::path(dir, listed.id);
         let file = open_listed(disk, &path, listed, OpenMode::ReadOnly)?;
         file.drop_cache(0, 0).map_err(Error::read(&path))?;
         let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
+
         if listed == manifest.active() {
             let len = file.len().map_err(Error::read(&path))?;
-            let found = watermark::read(disk, dir, OpenMode::ReadOnly)?;
-            let proved = Durable::proved(&found, listed.nonce);
+            let watermark = watermark::read(disk, dir, OpenMode::ReadOnly)?;
+            let proved = Durable::proved(&watermark, listed.nonce);
             mark = examine_tail(&opened, len, proved)?.mark.or(mark);
             return Ok(());
         }
+
         mark = outline(&opened, listed)?.last_mark.or(mark);
         frames(&opened, HEADER_BYTES..listed.len - TRAILER_BYTES, u64::MAX).map(drop)
     };
+
     let errors = manifest.segments.iter().filter_map(|it| check(it).err());
     let mut damage = Vec::from_iter(errors.map(|error| error.without_remedy()));
+
+    // The last applied entry is known only if every segment could be read.
     let applied = mark.unwrap_or_default().applied.index;
     if damage.is_empty() && applied < synced_min {
         damage.push(format!(

@@ -68,9 +68,12 @@ impl Files {
             standard_bytes: u64::from(standard_bytes),
             zeroed_bytes: 0,
         };
+
+        // An incomplete spare file is started over instead of continued.
         if names.iter().any(|name| name == TEMPORARY) {
             files.discard_temporary();
         }
+
         for number in names.iter().filter_map(|name| parse_spare(name)) {
             let path = files.path(&spare_name(number));
             let bytes = files
@@ -79,6 +82,7 @@ impl Files {
                 .and_then(|file| file.len())
                 .context("open", || files.disk.display(&path))?;
             files.next_spare = files.next_spare.max(number.saturating_add(1));
+
             if bytes < files.standard_bytes || files.spares.len() >= SPARES_MAX {
                 // The file is left from when the volume was smaller, or was kept for a follower.
                 let removed = files.disk.remove(&path);
@@ -96,12 +100,15 @@ impl Files {
 
     /// Ensures that each length in `wanted` has its own spare segment file that is long enough.
     pub(crate) fn provide(&mut self, wanted: &[u32]) -> Result<(), Error> {
-        let mut free: Vec<u64> = self.spares.iter().map(|spare| spare.bytes).collect();
+        let mut unassigned: Vec<u64> = self.spares.iter().map(|spare| spare.bytes).collect();
         for &bytes in wanted {
             let bytes = u64::from(bytes);
-            let fitting = free.iter().enumerate().filter(|(_, have)| **have >= bytes);
-            if let Some((found, _)) = fitting.min_by_key(|(_, have)| **have) {
-                free.swap_remove(found);
+            let fitting = unassigned
+                .iter()
+                .enumerate()
+                .filter(|(_, size)| **size >= bytes);
+            if let Some((found, _)) = fitting.min_by_key(|(_, size)| **size) {
+                unassigned.swap_remove(found);
             } else {
                 self.allocate(bytes, bytes)?;
             }
@@ -137,16 +144,19 @@ impl Files {
             path: self.disk.display(&self.dir),
             bytes,
         };
+
         if !has_room(&*self.disk, bytes - start).context("check the capacity of", shown)? {
             if start > 0 {
                 self.discard_temporary();
             }
             return Err(no_space);
         }
+
         let file = match self.disk.open(&temporary, OpenMode::OpenOrCreate) {
             Err(error) if is_full(&error) => return Err(no_space),
             opened => opened.context("create", shown)?,
         };
+
         let allocated = file.set_len(start).and_then(|()| file.allocate_zeroed(end));
         if let Err(error) = allocated {
             if !is_full(&error) {
@@ -156,12 +166,16 @@ impl Files {
             self.discard_temporary();
             return Err(no_space);
         }
+
         file.sync_all().context("sync", shown)?;
         drop(file);
+
         if end < bytes {
             self.zeroed_bytes = end;
             return Ok(());
         }
+
+        // Only a complete file gets the name of a spare.
         let number = self.next_spare;
         self.rename(TEMPORARY, &spare_name(number))?;
         self.next_spare += 1;
@@ -181,6 +195,7 @@ impl Files {
             header.id, self.next_id,
             "segments are numbered without holes"
         );
+
         let wanted = at_least.max(options.segment_bytes);
         self.provide(&[wanted]).map_err(|error| match error {
             Error::NoSpace { path, .. } => {
@@ -188,8 +203,10 @@ impl Files {
             }
             other => other,
         })?;
-        let spare = self.take(wanted);
+        let spare = self.take_spare(wanted);
         header.capacity = u32::try_from(spare.bytes).expect("spares are taken by a 32-bit length");
+
+        // The header is durable before the rename, so a crash cannot leave an invalid segment.
         let name = spare_name(spare.number);
         let path = self.path(&name);
         let shown = || self.disk.display(&path);
@@ -200,11 +217,13 @@ impl Files {
         let (block, chain) = header.encode();
         file.write_all_at(&block, 0).context("write", shown)?;
         file.sync_all().context("sync", shown)?;
-        let named = segment::file_name(header.id);
-        self.rename(&name, &named)?;
+
+        let segment_name = segment::file_name(header.id);
+        self.rename(&name, &segment_name)?;
         self.sync_names()?;
         self.next_id += 1;
-        let path = self.disk.display(&self.path(&named));
+
+        let path = self.disk.display(&self.path(&segment_name));
         Ok(NewSegment {
             file,
             path,
@@ -219,7 +238,8 @@ impl Files {
             .context("sync", || self.disk.display(&self.dir))
     }
 
-    fn take(&mut self, wanted: u32) -> Spare {
+    /// Removes the smallest spare file of at least `wanted` bytes from the list. One must exist.
+    fn take_spare(&mut self, wanted: u32) -> Spare {
         let fits =
             |spare: &Spare| spare.bytes >= u64::from(wanted) && u32::try_from(spare.bytes).is_ok();
         let fitting = self
@@ -251,7 +271,7 @@ impl Files {
 
     /// Recycles the kept segments that hold no entry above `up_to`.
     pub(crate) fn forget(&mut self, up_to: LogIndex) -> Result<(), Error> {
-        while let Some((_, spare)) = self.kept.pop_front_if(|(it, _)| it.highest <= up_to) {
+        while let Some((_, spare)) = self.kept.pop_front_if(|(kept, _)| kept.highest <= up_to) {
             self.reuse(spare)?;
         }
         Ok(())
@@ -279,11 +299,13 @@ impl Files {
         if !self.disk.exists(&path).context("look for", shown)? {
             return Ok(None);
         }
+
         let bytes = self
             .disk
             .open(&path, OpenMode::Existing)
             .and_then(|file| file.len())
             .context("open", shown)?;
+
         let number = self.next_spare;
         self.rename(&name, &spare_name(number))?;
         self.next_spare += 1;

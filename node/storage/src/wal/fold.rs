@@ -104,33 +104,38 @@ impl Folded {
     }
 }
 
-struct Folder {
+struct Replay {
     log: Folded,
     /// The first index of the damaged range whose end has not been found yet.
-    doubt: Option<LogIndex>,
+    damaged_from: Option<LogIndex>,
     /// Whether the replay has passed damage, so that further entries are salvaged.
-    behind_damage: bool,
+    is_after_damage: bool,
 }
 
+/// Replays all segments of `survey`, oldest first.
 pub(crate) fn fold(survey: &Survey) -> Folded {
-    let mut folder = Folder {
+    let mut replay = Replay {
         log: Folded::default(),
-        doubt: None,
-        behind_damage: false,
+        damaged_from: None,
+        is_after_damage: false,
     };
     for judged in &survey.segments {
-        folder.segment(judged);
+        replay.segment(judged);
     }
-    folder.finish()
+    replay.finish()
 }
 
-impl Folder {
+impl Replay {
+    /// Replays one segment: its header, its chained records, and any records after damage.
     fn segment(&mut self, judged: &Judged) {
         let scan = &judged.scan;
         let corrupt = judged.verdict() == Verdict::Corrupt;
+
+        // With these flaws, data is lost before the segment's first readable record.
         if corrupt && matches!(scan.flaw, Some(Flaw::Gap | Flaw::Missing | Flaw::BadHeader)) {
-            self.damage();
+            self.note_damage();
         }
+
         self.log.segments.push(SegmentState {
             id: scan.id,
             base: scan
@@ -146,37 +151,44 @@ impl Folder {
         for item in &scan.items {
             self.item(item);
         }
+
+        // Records after a torn write were never acknowledged, so only those after damage count.
         if corrupt {
-            self.damage();
+            self.note_damage();
             for item in &scan.later {
                 self.item(item);
             }
         }
     }
 
-    fn header(&mut self, header: &SegmentHeader, gap: bool) {
-        let first = self.log.segments.len() == 1;
+    /// Replays the header of the segment that was just added to `log.segments`.
+    fn header(&mut self, header: &SegmentHeader, has_gap: bool) {
+        let is_first = self.log.segments.len() == 1;
         match header.start {
             Start::Reset => {
-                self.close_doubt(None);
+                self.end_damaged_range(None);
                 self.log.entries.clear();
                 self.log.base = Some(header.base.clone());
                 // A snapshot contains only committed entries.
                 self.log.commit = header.base.last;
+
+                // A snapshot that is installed during a repair does not end the repair.
                 if header.whole {
                     self.log.damaged.clear();
                     self.log.salvaged.clear();
                 }
+
                 for segment in &mut self.log.segments {
                     segment.highest = LogIndex(0);
                 }
             }
             Start::Resume => self.resume(header),
-            Start::Continues if first => self.log.base = Some(header.base.clone()),
+            Start::Continues if is_first => self.log.base = Some(header.base.clone()),
             Start::Continues => {
-                let same = header.base.last == self.log.last();
-                if self.doubt.is_none() && !gap && !same {
-                    self.damage();
+                // A header that names another last entry reveals that records are lost.
+                let continues_log = header.base.last == self.log.last();
+                if self.damaged_from.is_none() && !has_gap && !continues_log {
+                    self.note_damage();
                 }
             }
         }
@@ -184,15 +196,16 @@ impl Folder {
 
     /// Replays the header of a segment that was started after damage, at the last intact entry.
     fn resume(&mut self, header: &SegmentHeader) {
-        let at = header.base.last;
-        if at.index == LogIndex(0) {
+        let last_intact = header.base.last;
+        if last_intact.index == LogIndex(0) {
             self.log.base = Some(header.base.clone());
         }
-        if self.log.holds(at) {
-            self.close_doubt(None);
-            self.log.cut(at.index.next());
+
+        if self.log.holds(last_intact) {
+            self.end_damaged_range(None);
+            self.log.cut(last_intact.index.next());
         } else {
-            self.damage();
+            self.note_damage();
         }
     }
 
@@ -208,11 +221,11 @@ impl Folder {
             Item::Cut(from) => self.cut(*from),
             // Trust a commit mark only if both its index and term match an entry. After damage, it
             // may refer to entries that are lost.
-            Item::Mark { commit, .. } if !self.behind_damage && self.log.holds(*commit) => {
+            Item::Mark { commit, .. } if !self.is_after_damage && self.log.holds(*commit) => {
                 self.log.commit = *commit;
             }
             Item::Mark { .. } => {}
-            Item::Repaired if !self.behind_damage => {
+            Item::Repaired if !self.is_after_damage => {
                 self.log.damaged.clear();
                 self.log.salvaged.clear();
             }
@@ -222,68 +235,80 @@ impl Folder {
         }
     }
 
+    /// Adds an entry to the intact log or, after damage, to the salvaged entries.
     fn entry(&mut self, entry: &Entry) {
-        if !self.behind_damage && entry.id.index != self.log.last().index.next() {
+        if !self.is_after_damage && entry.id.index != self.log.last().index.next() {
             // Valid records with a gap in their indexes mean that records between them are lost.
-            self.damage();
+            self.note_damage();
         }
-        if !self.behind_damage {
+
+        if !self.is_after_damage {
             self.log.entries.push(entry.clone());
             return;
         }
-        self.close_doubt(Some(entry.id.index));
+
+        self.end_damaged_range(Some(entry.id.index));
+        // The entry replaces any salvaged ones from its index on, even if the `Cut` is lost.
         self.cut(entry.id.index);
         self.log.salvaged.push(entry.clone());
     }
 
+    /// Replays a truncation. After damage, it affects only the salvaged entries.
     fn cut(&mut self, from: LogIndex) {
-        if self.behind_damage {
-            let kept = self.log.salvaged.partition_point(|it| it.id.index < from);
+        if self.is_after_damage {
+            let kept = self
+                .log
+                .salvaged
+                .partition_point(|entry| entry.id.index < from);
             self.log.salvaged.truncate(kept);
             return;
         }
+
+        // An intact log never truncates its base.
         let base = self
             .log
             .base
             .as_ref()
             .map_or(LogIndex(0), |base| base.last.index);
         if from <= base {
-            self.damage()
+            self.note_damage()
         } else {
             self.log.cut(from)
         }
     }
 
     /// Records that data is lost at this point. Later entries are salvaged.
-    fn damage(&mut self) {
-        self.behind_damage = true;
-        let whole = self.log.last().index;
-        let seen = self
+    fn note_damage(&mut self) {
+        self.is_after_damage = true;
+
+        let last_intact = self.log.last().index;
+        let last_seen = self
             .log
             .salvaged
             .last()
-            .map_or(whole, |entry| entry.id.index.max(whole));
-        self.doubt.get_or_insert(seen.next());
+            .map_or(last_intact, |entry| entry.id.index.max(last_intact));
+        self.damaged_from.get_or_insert(last_seen.next());
     }
 
     /// Ends the open damaged range before `next`, the next readable index. `None` sets no end.
-    fn close_doubt(&mut self, next: Option<LogIndex>) {
-        if let Some(from) = self.doubt.take() {
+    fn end_damaged_range(&mut self, next: Option<LogIndex>) {
+        if let Some(from) = self.damaged_from.take() {
             // If the lost bytes held a truncation, `next` can be at or before the start of the
             // range. The damaged range then consists of just that index.
             let from = next.map_or(from, |next| from.min(next));
             let to = next.map(|next| next.previous().max(from));
             self.log.damaged.push(DamagedRange { from, to });
         }
+
         if next.is_none() {
-            self.behind_damage = false;
+            self.is_after_damage = false;
         }
     }
 
     fn finish(mut self) -> Folded {
-        self.log.needs_resume = self.behind_damage;
-        if self.doubt.is_some() {
-            self.close_doubt(None);
+        self.log.needs_resume = self.is_after_damage;
+        if self.damaged_from.is_some() {
+            self.end_damaged_range(None);
         }
         self.log
     }

@@ -78,9 +78,9 @@ pub const SEGMENT_BYTES: u32 = 16 << 20;
 /// Smallest length of a segment file: a header and one block.
 pub const SEGMENT_BYTES_MIN: u32 = 8192;
 /// A busy WAL records the commit index once per this many entries, and updates the watermark file
-/// once per `COPY_EVERY_SYNCS` syncs. An idle WAL does both immediately.
-const HINT_EVERY: u64 = 1024;
-const COPY_EVERY_SYNCS: u32 = 64;
+/// once per `WATERMARK_EVERY_SYNCS` syncs. An idle WAL does both immediately.
+const COMMIT_HINT_EVERY_ENTRIES: u64 = 1024;
+const WATERMARK_EVERY_SYNCS: u32 = 64;
 /// The space that every segment reserves for its seal record.
 const SEAL_BYTES: u32 = record_bytes(0) as u32;
 
@@ -125,7 +125,7 @@ pub struct Wal {
     /// The term and vote. They share one record, because a vote is valid only in its term.
     slots: Twin<HardState>,
     /// The files outside the segments that store the position known to be synced (the watermark).
-    copy: Claim<Position>,
+    watermark: Claim<Position>,
     file: Box<dyn File>,
     path: String,
     capacity: u32,
@@ -138,14 +138,15 @@ pub struct Wal {
     written_bytes: u64,
     /// The end of the last record, not counting padding and `Mark` (sync position) records.
     data_end: Position,
+    /// The synced position that [`Wal::note_idle`] need not record again.
     marked: Position,
-    syncs_since_copy: u32,
+    syncs_since_watermark: u32,
     segments: VecDeque<SegmentState>,
     /// A pending release: segments below this number are recycled once the log is synced up to this
     /// position, which is the end of the `Release` record.
-    release: Option<(u32, Position)>,
+    pending_release: Option<(u32, Position)>,
     /// Released segments are kept if they hold an entry above this index.
-    forgotten: LogIndex,
+    kept_above: LogIndex,
     /// Where recent calls of [`Wal::read`] have found entries, oldest first.
     bookmarks: VecDeque<(LogIndex, Position)>,
     shape: LogShape,
@@ -193,15 +194,20 @@ impl Wal {
     /// If the entries do not continue the log, because writing them would corrupt it.
     pub fn append(&mut self, batch: &[Persist]) -> Result<Position, Error> {
         self.guarded(|wal| {
+            // Reserve first, so that a full disk rejects the batch before any write (W9).
             wal.reserve(batch)?;
+
+            // The term precedes the entries, because a start rejects a log that holds entries of a
+            // later term than the vote file.
             let hard_state = batch.iter().rev().find_map(|persist| persist.hard_state);
             if let Some(hard_state) = hard_state {
-                wal.save(hard_state)?;
+                wal.save_hard_state(hard_state)?;
             }
+
             for persist in batch {
                 wal.put_entries(&persist.entries)?;
             }
-            if wal.commit.index.0 >= wal.commit_written.index.0 + HINT_EVERY {
+            if wal.commit.index.0 >= wal.commit_written.index.0 + COMMIT_HINT_EVERY_ENTRIES {
                 wal.put_mark()?;
             }
             wal.write()?;
@@ -216,10 +222,13 @@ impl Wal {
     pub fn sync(&mut self) -> Result<Position, Error> {
         self.guarded(|wal| {
             wal.sync_file()?;
-            wal.syncs_since_copy += 1;
-            if wal.syncs_since_copy >= COPY_EVERY_SYNCS {
-                wal.write_copy()?;
+
+            wal.syncs_since_watermark += 1;
+            if wal.syncs_since_watermark >= WATERMARK_EVERY_SYNCS {
+                wal.write_watermark()?;
             }
+
+            // The scrubber must learn of a release before the released files are recycled.
             wal.publish_extent();
             wal.drop_released()?;
             Ok(wal.context.synced)
@@ -236,7 +245,9 @@ impl Wal {
             if wal.marked >= wal.data_end.min(synced) {
                 return Ok(());
             }
-            wal.write_copy()?;
+
+            wal.write_watermark()?;
+
             wal.pad_to_block()?;
             match wal.reserve(&[]) {
                 // The segment and the disk are full. The next segment's header has the same facts.
@@ -276,10 +287,14 @@ impl Wal {
                 mark!("log: holds the snapshot's last entry");
                 return wal.sync_file();
             }
-            let header = segment::header_bytes(membership_bytes_max(&meta.membership));
-            let bytes = segment_for(0, header);
+
+            // Allocate first, because running out of space during the roll is fatal.
+            let header_bytes = segment::header_bytes(membership_bytes_max(&meta.membership));
+            let bytes = segment_bytes_for(0, header_bytes);
             wal.files.provide(&[wal.options.segment_bytes.max(bytes)])?;
             wal.roll(bytes, Start::Reset, meta.clone())?;
+
+            // The snapshot replaces all older entries, so they no longer keep any segment.
             wal.shape = LogShape::new(meta.clone());
             for segment in &mut wal.segments {
                 segment.highest = LogIndex(0);
@@ -300,11 +315,12 @@ impl Wal {
                 // The segment is full, so a later call writes the `Release` record to the next one.
                 return Ok(());
             }
+
             mark!("log: segments are released");
-            wal.put(Kind::Release, at(u64::from(oldest)), |_| {})?;
+            wal.put(Kind::Release, index_only(u64::from(oldest)), |_| {})?;
             wal.write()?;
             wal.data_end = wal.end;
-            wal.release = Some((oldest, wal.end));
+            wal.pending_release = Some((oldest, wal.end));
             Ok(())
         })
     }
@@ -312,14 +328,16 @@ impl Wal {
     /// Returns the size of the segments that a release up to `up_to` frees.
     pub fn releasable_bytes(&self, up_to: LogIndex) -> u64 {
         let closed = self.segments.iter().rev().skip(1).rev();
-        let count = closed.take_while(|it| it.highest <= up_to).count();
+        let count = closed
+            .take_while(|segment| segment.highest <= up_to)
+            .count();
         count as u64 * u64::from(self.options.segment_bytes)
     }
 
     /// Keeps the entries above `index` available to [`Wal::read`], also after their release, until
     /// the log is closed. Recycles the released segments that were kept for lower entries.
     pub fn keep_above(&mut self, index: LogIndex) -> Result<(), Error> {
-        self.forgotten = index;
+        self.kept_above = index;
         self.guarded(|wal| wal.files.forget(index))
     }
 
@@ -330,7 +348,7 @@ impl Wal {
     /// [`Error::NoSpace`]: nothing has changed. Anything else is fatal.
     pub fn lose_end(&mut self) -> Result<(), Error> {
         self.guarded(|wal| {
-            let bytes = segment_for(0, wal.next_header_bytes(&[]));
+            let bytes = segment_bytes_for(0, wal.next_header_bytes(&[]));
             wal.files.provide(&[wal.options.segment_bytes.max(bytes)])?;
             wal.sync_file()?;
 
@@ -344,7 +362,7 @@ impl Wal {
             let begun = wal.files.begin(&wal.options, bytes, header)?;
             wal.enter(begun);
 
-            wal.copy.write_durably(&wal.context.synced)
+            wal.watermark.write_durably(&wal.context.synced)
         })
     }
 
@@ -354,10 +372,12 @@ impl Wal {
             if !wal.repairing {
                 return Ok(());
             }
+
             wal.reserve(&[])?;
-            wal.put(Kind::Repaired, at(0), |_| {})?;
+            wal.put(Kind::Repaired, index_only(0), |_| {})?;
             wal.write()?;
             wal.data_end = wal.end;
+
             wal.sync_file()?;
             wal.repairing = false;
             Ok(())
@@ -417,7 +437,7 @@ impl Wal {
         self.written_bytes
     }
 
-    fn save(&mut self, hard_state: HardState) -> Result<(), Error> {
+    fn save_hard_state(&mut self, hard_state: HardState) -> Result<(), Error> {
         let old = self.hard_state();
         assert!(
             hard_state.term >= old.term,
@@ -437,6 +457,7 @@ impl Wal {
             let first = first.clone();
             return Err(Error::Stopped { first });
         }
+
         let result = operation(self);
         if let Err(error) = &result
             && error.is_fatal()
@@ -453,7 +474,7 @@ fn seed_for(options: &WalOptions, segment: u32) -> Seed {
 }
 
 /// Returns the `EntryId` for a WAL record that is not a Raft entry: `index` with term 0.
-const fn at(index: u64) -> EntryId {
+const fn index_only(index: u64) -> EntryId {
     EntryId {
         term: quorate_raft::Term(0),
         index: LogIndex(index),
@@ -461,8 +482,8 @@ const fn at(index: u64) -> EntryId {
 }
 
 /// Returns the file length needed for a record of `bytes`, a segment header and a seal.
-const fn segment_for(bytes: u32, header: usize) -> u32 {
-    let bytes = header as u32 + bytes + SEAL_BYTES;
+const fn segment_bytes_for(bytes: u32, header_bytes: usize) -> u32 {
+    let bytes = header_bytes as u32 + bytes + SEAL_BYTES;
     // Leave space for one more record without a payload, such as a preceding truncation.
     (bytes + record_bytes(0) as u32).next_multiple_of(BLOCK_BYTES as u32)
 }
@@ -471,6 +492,7 @@ fn checked_payload_bytes(entry: &Entry) -> Result<usize, Error> {
     if let Payload::Membership { membership, .. } = &entry.payload {
         check_membership(membership)?;
     }
+
     let (_, bytes) = record::entry_shape(entry);
     if bytes > PAYLOAD_BYTES_MAX {
         return Err(Error::TooLarge {
@@ -493,6 +515,7 @@ fn check_membership(membership: &Membership) -> Result<(), Error> {
             bytes_max,
         });
     }
+
     let bytes = membership.leave_context.len();
     let bytes_max = LEAVE_CONTEXT_BYTES_MAX;
     if bytes > bytes_max {

@@ -10,7 +10,7 @@ use super::segment::{self, SegmentHeader, Start};
 use super::shape::LogShape;
 use super::survey::{Survey, survey};
 use super::{
-    Files, VOTE_FILE, WATERMARK_FILE, Wal, WalOptions, files, scan, seed_for, segment_for,
+    Files, VOTE_FILE, WATERMARK_FILE, Wal, WalOptions, files, scan, seed_for, segment_bytes_for,
 };
 use crate::error::{Error, IoContext, misplaced};
 use crate::recovery::{
@@ -65,7 +65,9 @@ impl Recovered {
 
     /// Returns the intact entries after `id`, or `None` unless that is one of them or the base.
     pub fn intact_after(&self, id: EntryId) -> Option<&[Entry]> {
-        let count = self.entries.partition_point(|it| it.id.index <= id.index);
+        let count = self
+            .entries
+            .partition_point(|entry| entry.id.index <= id.index);
         let (before, after) = self.entries.split_at(count);
 
         let found = before.last().map(|entry| entry.id);
@@ -92,7 +94,7 @@ pub(crate) struct Found {
     pub slots_found: SlotsFound,
     pub slots_row: &'static SlotsRow,
     /// The synced position as stored in the two watermark files, outside the segments.
-    pub copy: twin::Found<Position>,
+    pub watermark_files: twin::Found<Position>,
     pub survey: Survey,
     pub folded: Folded,
     pub foreign: Option<String>,
@@ -103,10 +105,11 @@ impl Found {
         self.slots.newest().map(|record| record.content)
     }
 
+    /// Describes each corrupt segment, with the position and the cause of its damage.
     pub(crate) fn damage(&self, disk: &dyn Disk, dir: &str) -> Vec<String> {
         let judged = self.survey.segments.iter();
         let corrupt = judged.filter(|judged| judged.verdict() == Verdict::Corrupt);
-        let told = corrupt.map(|judged| {
+        let descriptions = corrupt.map(|judged| {
             let file = segment::file_name(judged.scan.id);
             let path = disk.display(&format!("{dir}/{file}"));
             let label = judged.row.map_or("damaged", |row| row.label);
@@ -115,7 +118,7 @@ impl Found {
                 Some(_) | None => format!("{path}, byte {}: {label}", judged.scan.end),
             }
         });
-        told.collect()
+        descriptions.collect()
     }
 
     /// Moves the entries out of this value, and returns them with the rest of the log's state.
@@ -167,8 +170,9 @@ pub(crate) fn load(
     } else {
         Vec::new()
     };
+
     let slots = twin::Found::read(disk, &format!("{dir}/{VOTE_FILE}"), Some(log_id), mode)?;
-    let slots_found = describe(&slots);
+    let slots_found = classify_vote_copies(&slots);
     mark!("vote: one copy is bad", slots_found == SlotsFound::OneBad);
     mark!(
         "vote: the copies differ",
@@ -177,6 +181,7 @@ pub(crate) fn load(
     let hard_state = slots
         .newest()
         .map(|record: &twin::Record<HardState>| record.content);
+
     let mut scans = Vec::new();
     let mut bytes = Vec::new();
     for id in names
@@ -191,16 +196,23 @@ pub(crate) fn load(
         )?;
         scans.push(scan::scan(&bytes, id, &log_id));
     }
-    let foreign = scans.iter().find(|scan| scan.is_foreign);
-    let foreign = foreign.map(|scan| format!("{dir}/{}", segment::file_name(scan.id)));
+    let foreign = scans
+        .iter()
+        .find(|scan| scan.is_foreign)
+        .map(|scan| format!("{dir}/{}", segment::file_name(scan.id)));
     let log_exists = !scans.is_empty();
-    let copy = twin::Found::read(disk, &format!("{dir}/{WATERMARK_FILE}"), Some(log_id), mode)?;
-    let claim = copy.newest().map(|record| record.content);
+
+    let watermark_files =
+        twin::Found::read(disk, &format!("{dir}/{WATERMARK_FILE}"), Some(log_id), mode)?;
+    let stored_watermark = watermark_files.newest().map(|record| record.content);
     // A member that ever saved a term or a vote must have had a log.
-    let promised = hard_state.is_some_and(|newest| newest != HardState::default());
-    let log_expected = !slots.is_missing() && (was_member || promised);
-    let survey = survey(scans, claim, log_expected);
+    let has_saved_term = hard_state.is_some_and(|newest| newest != HardState::default());
+    let log_expected = !slots.is_missing() && (was_member || has_saved_term);
+
+    let survey = survey(scans, stored_watermark, log_expected);
     let folded = fold(&survey);
+
+    // The vote file is judged last, because its term is compared with those of the entries.
     let term = hard_state.unwrap_or_default().term;
     let slots_row = judge_slots(&SlotsEvidence {
         found: slots_found,
@@ -208,20 +220,21 @@ pub(crate) fn load(
         was_member,
         log_is_newer: folded.term > term,
     });
+
     Ok(Found {
         names,
         dir_exists,
         slots,
         slots_found,
         slots_row,
-        copy,
+        watermark_files,
         survey,
         folded,
         foreign,
     })
 }
 
-fn describe(found: &twin::Found<HardState>) -> SlotsFound {
+fn classify_vote_copies(found: &twin::Found<HardState>) -> SlotsFound {
     match &found.0 {
         _ if found.is_missing() => SlotsFound::Missing,
         _ if found.is_whole() => SlotsFound::Equal,
@@ -245,6 +258,7 @@ fn read_segment(
         file.sync().context("sync", shown)?;
         file.drop_cache(0, 0).context("read", shown)?;
     }
+
     let length = file.len().context("read", shown)?.min(u64::from(u32::MAX));
     bytes.clear();
     resize_zeroed(bytes, usize::try_from(length).unwrap_or(usize::MAX));
@@ -263,6 +277,7 @@ pub struct Examined {
     recovered: Recovered,
 }
 
+/// Implements [`Wal::examine`].
 pub(super) fn examine(
     disk: Arc<dyn Disk>,
     dir: &str,
@@ -272,13 +287,16 @@ pub(super) fn examine(
         options.segment_bytes >= super::SEGMENT_BYTES_MIN,
         "segments hold at least one block"
     );
+
     let space = disk.space().context("inspect", || disk.display(""))?;
     let bytes_max = u32::try_from(segment_bytes_max(space.total_bytes)).unwrap_or(u32::MAX);
     options.segment_bytes = options.segment_bytes.min(bytes_max);
+
     let mode = OpenMode::Existing;
-    let found = load(&*disk, dir, options.log_id, options.was_member, mode);
-    let mut found = found.map_err(misplaced)?;
-    refuse(&*disk, dir, &options, &found)?;
+    let mut found =
+        load(&*disk, dir, options.log_id, options.was_member, mode).map_err(misplaced)?;
+    check_usable(&*disk, dir, &options, &found)?;
+
     let recovered = found.take_recovered(&*disk, dir);
     Ok(Examined {
         disk,
@@ -308,6 +326,7 @@ impl Examined {
             found,
             recovered,
         } = self;
+
         if !found.dir_exists {
             disk.create_dir(&dir)
                 .context("create", || disk.display(&dir))?;
@@ -315,6 +334,8 @@ impl Examined {
             disk.sync_dir(parent)
                 .context("sync", || disk.display(parent))?;
         }
+
+        // The vote file must be durable before any segment, or a start would count it as lost.
         let name = format!("{dir}/{VOTE_FILE}");
         let mut slots = Twin::adopt(Arc::clone(&disk), &name, &found.slots).unwrap_or_else(|| {
             // Recovery accepts a missing vote file only for a new log, so start from term 0.
@@ -325,20 +346,30 @@ impl Examined {
                 HardState::default(),
             )
         });
-        slots.mend()?;
+        slots.repair()?;
+
         let name = format!("{dir}/{WATERMARK_FILE}");
-        let copy = Claim::open(&*disk, &name, options.log_id, &found.copy)?;
+        let watermark = Claim::open(&*disk, &name, options.log_id, &found.watermark_files)?;
+
         // From here on we rely on directory entries that an earlier process may not have synced.
         disk.sync_dir(&dir).context("sync", || disk.display(&dir))?;
-        let mut wal = continue_log(&disk, &dir, options, &found, &recovered, slots, copy)?;
+        let mut wal = continue_log(&disk, &dir, options, &found, &recovered, slots, watermark)?;
+
         // Later damage to what this start has found must not pass for a torn end. This also reveals
         // the loss of a segment that begins a repair, because no seal names such a segment.
-        wal.copy.write_durably(&wal.context.synced)?;
+        wal.watermark.write_durably(&wal.context.synced)?;
         Ok((wal, recovered))
     }
 }
 
-fn refuse(disk: &dyn Disk, dir: &str, options: &WalOptions, found: &Found) -> Result<(), Error> {
+/// Rejects a log that belongs to another directory, has lost its term and vote, or is newer than
+/// the identity file.
+fn check_usable(
+    disk: &dyn Disk,
+    dir: &str,
+    options: &WalOptions,
+    found: &Found,
+) -> Result<(), Error> {
     if let Some(path) = &found.foreign {
         return Err(Error::Foreign {
             path: disk.display(path),
@@ -347,6 +378,7 @@ fn refuse(disk: &dyn Disk, dir: &str, options: &WalOptions, found: &Found) -> Re
                      directory.",
         });
     }
+
     let lost = |why| {
         Err(Error::LostPromise {
             path: disk.display(dir),
@@ -357,6 +389,7 @@ fn refuse(disk: &dyn Disk, dir: &str, options: &WalOptions, found: &Found) -> Re
         mark!("vote: lost");
         return lost(found.slots_row.label.to_owned());
     }
+
     let written = found.survey.incarnation;
     let now = options.incarnation;
     if written >= now {
@@ -368,6 +401,8 @@ fn refuse(disk: &dyn Disk, dir: &str, options: &WalOptions, found: &Found) -> Re
     Ok(())
 }
 
+/// Recycles the files that are not part of the log, and opens the log for appending. Writing
+/// continues in the last segment, or in a new one if the log is new or ends in damage.
 fn continue_log(
     disk: &Arc<dyn Disk>,
     dir: &str,
@@ -375,7 +410,7 @@ fn continue_log(
     found: &Found,
     recovered: &Recovered,
     slots: Twin<HardState>,
-    copy: Claim<Position>,
+    watermark: Claim<Position>,
 ) -> Result<Wal, Error> {
     let survey = &found.survey;
     let next_id = survey.next_id.max(1);
@@ -386,6 +421,7 @@ fn continue_log(
         next_id,
         options.segment_bytes,
     )?;
+
     for id in survey.leftovers.iter().chain(&survey.void) {
         files.recycle(*id)?;
     }
@@ -394,13 +430,15 @@ fn continue_log(
         // reused. If its old name survived a power loss, a torn header would look like damage.
         disk.sync_dir(dir).context("sync", || disk.display(dir))?;
     }
+
     let mut shape = LogShape::new(recovered.base.clone().unwrap_or_default());
     for entry in &recovered.entries {
         shape.push(entry);
     }
+
     let (begun, offset) = match survey.segments.last() {
         Some(last) if !found.folded.needs_resume => reopen(&**disk, dir, last)?,
-        _ => begin_anew(&mut files, &options, found, &shape)?,
+        _ => create_segment(&mut files, &options, found, &shape)?,
     };
     let files::NewSegment {
         file,
@@ -412,15 +450,17 @@ fn continue_log(
         segment: header.id,
         offset,
     };
+
     let mut segments: VecDeque<SegmentState> = found.folded.segments.iter().copied().collect();
     if segments.back().is_none_or(|last| last.id != header.id) {
         segments.push_back(SegmentState::new(&header));
     }
+
     Ok(Wal {
         written_bytes: 0,
         files,
         slots,
-        copy,
+        watermark,
         file,
         path,
         capacity: header.capacity,
@@ -435,10 +475,10 @@ fn continue_log(
         data_end: end,
         // No record states yet that the recovered data is synced. `note_idle` writes one.
         marked: Position::default(),
-        syncs_since_copy: 0,
+        syncs_since_watermark: 0,
         segments,
-        release: None,
-        forgotten: LogIndex(u64::MAX),
+        pending_release: None,
+        kept_above: LogIndex(u64::MAX),
         bookmarks: VecDeque::new(),
         shape,
         commit: recovered.commit,
@@ -451,7 +491,7 @@ fn continue_log(
 }
 
 /// Creates the first segment of a new log, or a segment that resumes a log after damage.
-fn begin_anew(
+fn create_segment(
     files: &mut Files,
     options: &WalOptions,
     found: &Found,
@@ -459,10 +499,12 @@ fn begin_anew(
 ) -> Result<(files::NewSegment, u32), Error> {
     let damaged = !found.survey.segments.is_empty();
     mark!("log: resumes behind damage", damaged);
+
     let id = files.next_id();
     let header = SegmentHeader {
         log_id: options.log_id,
         id,
+        // `Files::begin` sets this to the length of the file that it uses.
         capacity: 0,
         incarnation: options.incarnation,
         start: if damaged {
@@ -485,8 +527,9 @@ fn begin_anew(
         base: shape.meta(),
     };
     let offset = header.bytes() as u32;
+
     // Running out of space is not fatal here, because this start has acknowledged nothing yet.
-    let at_least = segment_for(0, header.bytes());
+    let at_least = segment_bytes_for(0, header.bytes());
     files.provide(&[options.segment_bytes.max(at_least)])?;
     Ok((files.begin(options, at_least, header)?, offset))
 }
@@ -498,24 +541,27 @@ fn reopen(
     dir: &str,
     last: &super::survey::Judged,
 ) -> Result<(files::NewSegment, u32), Error> {
-    const PIECE: usize = 64 * 1024;
+    const PIECE_BYTES: usize = 64 * 1024;
+
     let path = format!("{dir}/{}", segment::file_name(last.scan.id));
     let shown = || disk.display(&path);
     let file = disk
         .open(&path, OpenMode::Existing)
         .context("open", shown)?;
+
     if last.scan.tail_is_dirty {
         mark!("log: a torn end is cut off");
-        let zeros = vec![0; PIECE];
+        let zeros = vec![0; PIECE_BYTES];
         let mut at = u64::from(last.scan.end);
         while at < last.scan.file_bytes {
-            let count = (last.scan.file_bytes - at).min(PIECE as u64);
+            let count = (last.scan.file_bytes - at).min(PIECE_BYTES as u64);
             file.write_all_at(&zeros[..count as usize], at)
                 .context("write", shown)?;
             at += count;
         }
         file.sync().context("sync", shown)?;
     }
+
     let header = last
         .scan
         .header

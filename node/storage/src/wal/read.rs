@@ -23,15 +23,19 @@ impl Wal {
     /// The first entry is no longer kept, or is damaged or unreadable. The log stays usable.
     pub fn read(&mut self, wanted: &LoadWanted) -> io::Result<Vec<Entry>> {
         let first = wanted.first.index;
-        let path_of = |it: &SegmentState| self.files.path(&segment::file_name(it.id));
+        let path_of = |state: &SegmentState| self.files.path(&segment::file_name(state.id));
         let live = self
             .segments
             .iter()
             .map(|segment| (*segment, path_of(segment)));
-        let all = Vec::from_iter(self.files.kept().chain(live));
-        // When that segment was started, the log ended before the entry.
-        let start = all.iter().rposition(|(segment, _)| segment.base < first);
-        for (segment, path) in all.iter().skip(start.unwrap_or(all.len())) {
+        let segments = Vec::from_iter(self.files.kept().chain(live));
+
+        // Start at the last segment whose base is below the entry, because the log ended before
+        // the entry when that segment was started. After a truncation, it can be in a later one.
+        let start = segments
+            .iter()
+            .rposition(|(segment, _)| segment.base < first);
+        for (segment, path) in segments.iter().skip(start.unwrap_or(segments.len())) {
             let file = self.files.disk().open(path, OpenMode::ReadOnly)?;
             let mut records = Records::new(&*file, self.options.log_id, segment.id)?;
             records.skip_to(self.bookmark(segment.id, first));
@@ -39,6 +43,8 @@ impl Wal {
                 continue;
             };
             let (entries, end) = records.collect(entry, wanted)?;
+
+            // One bookmark lets the follower repeat this read, and the other lets it continue.
             self.add_bookmark(first, found_at);
             self.add_bookmark(LogIndex(first.0 + entries.len() as u64), end);
             return Ok(entries);
@@ -48,8 +54,10 @@ impl Wal {
 
     /// Returns an offset in `segment` that is known not to be after the entry at `index`.
     fn bookmark(&self, segment: u32, index: LogIndex) -> u32 {
-        let usable = self.bookmarks.iter();
-        let usable = usable.filter(|(marked, at)| *marked <= index && at.segment == segment);
+        let usable = self
+            .bookmarks
+            .iter()
+            .filter(|(marked, at)| *marked <= index && at.segment == segment);
         usable.map(|(_, at)| at.offset).max().unwrap_or(0)
     }
 
@@ -84,6 +92,7 @@ impl<'f> Records<'f> {
             window: Vec::new(),
             window_offset: 0,
         };
+
         records.fill(segment::HEADER_BYTES_MAX, segment::HEADER_BYTES_MAX)?;
         let (header, _) = SegmentHeader::decode(&records.window)
             .ok_or_else(|| io::Error::other("a segment header is damaged"))?;
@@ -98,8 +107,9 @@ impl<'f> Records<'f> {
     /// Verifies the records that start before `end`, and returns the position of the next one.
     pub fn verify_to(&mut self, end: Position) -> io::Result<Position> {
         while self.next < end {
-            let header = self.header()?;
-            let header = header.ok_or_else(|| io::Error::other("a record header is damaged"))?;
+            let header = self
+                .header()?
+                .ok_or_else(|| io::Error::other("a record header is damaged"))?;
             if let Item::Seal { next } = self.take(&header)? {
                 return Ok(Position {
                     segment: next,
@@ -134,6 +144,7 @@ impl<'f> Records<'f> {
             let Some((_, entry)) = self.find(id)? else {
                 break;
             };
+
             bytes += entry.payload_bytes();
             if bytes > wanted.bytes_max {
                 break;
@@ -153,9 +164,12 @@ impl<'f> Records<'f> {
     fn take(&mut self, header: &Header) -> io::Result<Item> {
         let length = record::record_bytes(header.payload_bytes);
         let start = self.fill(length, length.max(WINDOW_BYTES))?;
-        let bytes = self.window.get(start..start + length);
-        let bytes = bytes.filter(|bytes| self.headers.body_matches(bytes, header));
-        let bytes = bytes.ok_or_else(|| io::Error::other("a record is damaged"))?;
+        let bytes = self
+            .window
+            .get(start..start + length)
+            .filter(|bytes| self.headers.body_matches(bytes, header))
+            .ok_or_else(|| io::Error::other("a record is damaged"))?;
+
         self.next.offset += length as u32;
         let payload = &bytes[HEADER_BYTES..HEADER_BYTES + header.payload_bytes];
         record::decode(header, payload).map_err(io::Error::other)
@@ -168,6 +182,7 @@ impl<'f> Records<'f> {
         if start + needed_bytes <= self.window.len() {
             return Ok(start);
         }
+
         let offset = u64::from(self.next.offset);
         let left = self.file_bytes.saturating_sub(offset);
         self.window = vec![0; left.min(read_bytes as u64) as usize];

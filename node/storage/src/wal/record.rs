@@ -160,6 +160,7 @@ pub(crate) fn push(
     id: EntryId,
     fill: impl FnOnce(&mut Vec<u8>),
 ) -> u32 {
+    // The header depends on the payload, so it starts as zeros and is filled in at the end.
     let start = buf.len();
     let mut header = [0; HEADER_BYTES];
     buf.extend_from_slice(&header);
@@ -170,6 +171,7 @@ pub(crate) fn push(
         "an oversized payload of {payload_bytes} bytes was not rejected"
     );
     buf.resize(start + record_bytes(payload_bytes), 0);
+
     let length_and_kind = payload_bytes as u32 | (kind as u32) << 24;
     header[8..12].copy_from_slice(&previous.to_le_bytes());
     header[12..16].copy_from_slice(&length_and_kind.to_le_bytes());
@@ -177,11 +179,14 @@ pub(crate) fn push(
     header[24..32].copy_from_slice(&id.index.0.to_le_bytes());
     header[32..40].copy_from_slice(&id.term.0.to_le_bytes());
     header[40..48].copy_from_slice(&context.synced.pack().to_le_bytes());
+
+    // The header's checksum covers the record's checksum, so it is computed second.
     let crc = crc32c_append(context.seed.0, &header[8..]);
     let crc = crc32c_append(crc, &buf[start + HEADER_BYTES..]);
     header[4..8].copy_from_slice(&crc.to_le_bytes());
-    let own = header_crc(context.seed, offset, &header);
-    header[0..4].copy_from_slice(&own.to_le_bytes());
+    let header_checksum = header_crc(context.seed, offset, &header);
+    header[0..4].copy_from_slice(&header_checksum.to_le_bytes());
+
     buf[start..start + HEADER_BYTES].copy_from_slice(&header);
     crc
 }
@@ -222,16 +227,19 @@ impl HeaderReader {
         let bytes = bytes.get(..HEADER_BYTES)?;
         // Check the kind first. That rejects zeros and most other bytes without a checksum.
         let kind = Kind::from_byte(bytes[15])?;
+
         let synced = Position::unpack(u64_at(bytes, 40));
         // Reject a header that claims a synced position beyond the record itself.
         let segment = self.segment;
         if synced > (Position { segment, offset }) {
             return None;
         }
+
         let incarnation = u64_at(bytes, 16);
         if header_crc(self.seed(incarnation), offset, bytes) != u32_at(bytes, 0) {
             return None;
         }
+
         Some(Header {
             crc: u32_at(bytes, 4),
             previous: u32_at(bytes, 8),
@@ -277,6 +285,7 @@ pub(crate) fn decode(header: &Header, payload: &[u8]) -> Result<Item, DecodeErro
     };
     let segment = || u32::try_from(header.index).map_err(|_| DecodeError::Overlong { at: 0 });
     let entry = |payload| Ok(Item::Entry(Entry { id, payload }));
+
     match header.kind {
         Kind::Empty => entry(Payload::Empty),
         Kind::Command => entry(Payload::Command(Arc::from(payload))),

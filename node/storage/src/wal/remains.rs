@@ -23,7 +23,7 @@ pub struct Remains {
 #[derive(Clone, Copy, Default, PartialEq)]
 enum Phase {
     #[default]
-    Whole,
+    Intact,
     /// The repair of a log that ended at this entry. Later records were never acknowledged.
     Repairing(EntryId),
     /// The repair of a log with an unknown end, or lost records may have begun or ended a repair.
@@ -38,18 +38,21 @@ struct Reader {
     phase: Phase,
 }
 
+/// Reads all segments of `survey` in order, and returns their remnants and the end of the log.
 pub(crate) fn collect(survey: &Survey) -> Remains {
     let scans = Vec::from_iter(survey.segments.iter().map(|judged| &judged.scan));
     let mut reader = Reader::default();
-    for (at, scan) in scans.iter().enumerate() {
+    for (number, scan) in scans.iter().enumerate() {
         // A segment can have a torn end if it is the last one, or was when a repair began.
-        let watermark = match scans.get(at + 1).map(|next| next.header.as_ref()) {
+        let watermark = match scans.get(number + 1).map(|next| next.header.as_ref()) {
             None => Some(survey.watermark),
             Some(next) => next
-                .filter(|it| it.start == Start::Resume)
+                .filter(|header| header.start == Start::Resume)
                 .map(|header| header.synced),
         };
-        let follows_seal = at > 0 && scans[at - 1].next == Some(scan.id);
+
+        // A segment that begins a repair is never the first one, and no seal names it.
+        let follows_seal = number > 0 && scans[number - 1].next == Some(scan.id);
         reader.header(scan, follows_seal || scan.id == 1);
         reader.records(scan, watermark.and_then(|synced| torn_from(scan, synced)));
     }
@@ -76,6 +79,7 @@ fn torn_from(scan: &Scan, watermark: Position) -> Option<Position> {
     if scan.flaw == Some(Flaw::Short) {
         return None;
     }
+
     let mut flaws = scan.pieces.iter().filter_map(|piece| match *piece {
         Piece::Gap { offset } | Piece::Header { offset, .. } => Some(Position {
             segment: scan.id,
@@ -89,7 +93,7 @@ fn torn_from(scan: &Scan, watermark: Position) -> Option<Position> {
 impl Reader {
     fn end(&self) -> Option<EntryId> {
         match self.phase {
-            Phase::Whole => self.tail.last().copied(),
+            Phase::Intact => self.tail.last().copied(),
             Phase::Repairing(end) => Some(end),
             Phase::Unknown => None,
         }
@@ -103,17 +107,21 @@ impl Reader {
             }
             return self.gap();
         };
+
         self.phase = match (header.whole, header.start, self.phase) {
-            (true, ..) => Phase::Whole,
+            (true, ..) => Phase::Intact,
             (false, Start::Resume, _) => self.end().map_or(Phase::Unknown, Phase::Repairing),
-            (false, Start::Continues | Start::Reset, Phase::Whole) => Phase::Unknown,
+            // The log is under repair, but the header that began the repair is lost.
+            (false, Start::Continues | Start::Reset, Phase::Intact) => Phase::Unknown,
             (false, Start::Continues | Start::Reset, phase) => phase,
         };
         self.ends_at(header.base.last);
     }
 
+    /// Reads a segment's records up to `torn`, where the part that was never synced begins.
     fn records(&mut self, scan: &Scan, torn: Option<Position>) {
         scan.items.iter().for_each(|item| self.item(item));
+
         let is_torn = |offset| torn.is_some_and(|torn| torn.offset == offset);
         for piece in &scan.pieces {
             match *piece {
@@ -138,17 +146,21 @@ impl Reader {
                 last: Some(last), ..
             } => self.ends_at(*last),
             // Nothing is released during a repair.
-            Item::Repaired | Item::Release { .. } => self.phase = Phase::Whole,
+            Item::Repaired | Item::Release { .. } => self.phase = Phase::Intact,
             Item::Mark { last: None, .. } | Item::Seal { .. } | Item::Pad => {}
         }
     }
 
     fn entry(&mut self, id: EntryId, payload: Option<Payload>) {
-        let before = self.tail.last().filter(|it| it.index.next() == id.index);
-        let previous = before.map(|it| it.term);
+        let before = self
+            .tail
+            .last()
+            .filter(|last| last.index.next() == id.index);
+        let previous = before.map(|before| before.term);
         if previous.is_none() {
             self.tail.clear();
         }
+
         self.tail.push(id);
         self.remnants.push(Remnant {
             id,
@@ -166,7 +178,7 @@ impl Reader {
 
     fn gap(&mut self) {
         self.tail.clear();
-        if self.phase != Phase::Whole {
+        if self.phase != Phase::Intact {
             self.phase = Phase::Unknown;
         }
     }

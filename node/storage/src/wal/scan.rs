@@ -89,11 +89,11 @@ impl Scan {
         self.incarnation = self.incarnation.max(header.incarnation);
     }
 
-    fn keep(&mut self, item: Item, later: bool) {
+    fn keep(&mut self, item: Item, is_later: bool) {
         if let Item::Seal { next } = item {
             self.next = Some(next);
         }
-        if later {
+        if is_later {
             self.later.push(item)
         } else {
             self.items.push(item)
@@ -101,11 +101,13 @@ impl Scan {
     }
 }
 
+/// Scans `bytes`, the content of the file of segment `id`.
 pub(crate) fn scan(bytes: &[u8], id: u32, log_id: &[u8; 16]) -> Scan {
     let mut scan = Scan::missing(id);
     scan.file_bytes = bytes.len() as u64;
     scan.flaw = Some(Flaw::BadHeader);
     let mut reader = HeaderReader::new(*log_id, id);
+
     let header = SegmentHeader::decode(bytes);
     scan.is_foreign = header
         .as_ref()
@@ -117,15 +119,21 @@ pub(crate) fn scan(bytes: &[u8], id: u32, log_id: &[u8; 16]) -> Scan {
         let capacity = u64::from(header.capacity);
         scan.end = header.bytes() as u32;
         scan.header = Some(header);
-        scan.flaw = records(bytes, &mut reader, &mut scan);
+        scan.flaw = follow_chain(bytes, &mut reader, &mut scan);
+
+        // A crash never shortens a file, so `Short` overrides the flaw that ends the chain.
         if scan.file_bytes < capacity {
             scan.flaw = Some(Flaw::Short);
         }
     }
+
+    // Later records can prove that the invalid position had been synced (W3).
     let offset = match scan.flaw {
         None | Some(Flaw::Zeros) => scan.end,
-        Some(_) => later(bytes, &mut reader, &mut scan),
+        Some(_) => search_after_flaw(bytes, &mut reader, &mut scan),
     };
+
+    // Without a seal, any number of records may have followed the last one found.
     if scan.next.is_none() {
         scan.pieces.push(Piece::Gap { offset });
         // Without a header the capacity is unknown, but a segment always has space for its seal.
@@ -144,7 +152,7 @@ fn has_record_space(bytes: &[u8], reader: &mut HeaderReader, offset: u32) -> boo
 }
 
 /// Follows the chain of records. Returns the flaw that ended it, or `None` for a seal.
-fn records(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> Option<Flaw> {
+fn follow_chain(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> Option<Flaw> {
     let mut incarnation = scan.incarnation;
     loop {
         let offset = scan.end as usize;
@@ -154,9 +162,11 @@ fn records(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> Option<F
             scan.tail_is_dirty = !zeros;
             return Some(if zeros { Flaw::Zeros } else { Flaw::Unreadable });
         };
+
         // Use a valid header's synced position and incarnation even if its payload is damaged.
         scan.note(&header);
         scan.tail_is_dirty = true;
+
         let length = record::record_bytes(header.payload_bytes);
         if length > rest.len() {
             return Some(Flaw::PastEnd);
@@ -164,13 +174,17 @@ fn records(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> Option<F
         if !reader.body_matches(rest, &header) {
             return Some(Flaw::BadPayload);
         }
+
+        // A record with valid checksums can still be left from a torn end.
         if header.previous != scan.chain || header.incarnation < incarnation {
             return Some(Flaw::ChainBroken);
         }
+
         let payload = &rest[HEADER_BYTES..HEADER_BYTES + header.payload_bytes];
         let Ok(item) = record::decode(&header, payload) else {
             return Some(Flaw::BadPayload);
         };
+
         let sealed = matches!(item, Item::Seal { .. });
         scan.keep(item, false);
         scan.chain = header.crc;
@@ -184,9 +198,10 @@ fn records(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> Option<F
 
 /// Searches the aligned offsets after the first invalid position for valid records. Returns the
 /// end of the last one.
-fn later(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> u32 {
+fn search_after_flaw(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> u32 {
     let mut end = scan.end;
     let mut chain = scan.chain;
+    // If the segment header is damaged, `scan.end` is 0. No record starts in the first block.
     let mut offset = (scan.end as usize).max(BLOCK_BYTES);
     while offset + HEADER_BYTES <= bytes.len() {
         let rest = &bytes[offset..];
@@ -195,11 +210,13 @@ fn later(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> u32 {
             continue;
         };
         scan.note(&header);
+
         let length = record::record_bytes(header.payload_bytes);
         if length > rest.len() {
             offset += record::ALIGN;
             continue;
         }
+
         let start = offset as u32;
         // The header is valid, so its length is too. Skip the payload: never parse it as records.
         offset += length;
@@ -208,6 +225,7 @@ fn later(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> u32 {
         let item = is_intact
             .then(|| record::decode(&header, payload).ok())
             .flatten();
+
         // A record of an earlier start is left from a torn end.
         if header.incarnation == scan.incarnation {
             if start != end || header.previous != chain {
@@ -221,6 +239,7 @@ fn later(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> u32 {
             end = offset as u32;
             chain = header.crc;
         }
+
         if let Some(item) = item {
             let sealed = matches!(item, Item::Seal { .. });
             scan.keep(item, true);

@@ -6,7 +6,7 @@
 use super::read::Records;
 use super::record::Position;
 use super::segment::{self, Start};
-use super::{Wal, segment_for};
+use super::{Wal, segment_bytes_for};
 use crate::error::Error;
 use crate::revision_log::Scrubbed;
 use quorate_base::env::locks::Mutex;
@@ -54,10 +54,12 @@ impl WalScrubber {
             self.end = None;
             return Scrubbed::Finished;
         }
+
         let path = format!("{}/{}", self.dir, segment::file_name(from.segment));
         let offset = from.offset.saturating_add(budget_bytes);
         let attempt = || self.verify(&path, from, end.min(Position { offset, ..from }));
         let verified = (1..ATTEMPTS).fold(attempt(), |result, _| result.or_else(|_| attempt()));
+
         self.next = verified.unwrap_or_else(|error| {
             let mut extent = self.extent.lock();
             // The file may have been recycled during the read.
@@ -99,9 +101,13 @@ impl Wal {
         if self.repairing {
             return;
         }
+
         let first = self.segments.front().map_or(0, |segment| segment.id);
-        let released = self.release.filter(|(_, at)| *at <= self.context.synced);
+        let released = self
+            .pending_release
+            .filter(|(_, at)| *at <= self.context.synced);
         let oldest = released.map_or(first, |(oldest, _)| oldest);
+
         let mut extent = self.extent.lock();
         extent.oldest = oldest;
         extent.synced = self.context.synced;
@@ -119,25 +125,31 @@ impl Wal {
         let Some((damaged, _)) = self.extent.lock().damage.clone() else {
             return Ok(None);
         };
+
+        // The log must start at a later segment instead. If none qualifies, start a new one.
         let mut segments = self.segments.iter();
         let successor = segments.position(|segment| segment.id > damaged && !segment.base_was_cut);
         let needed = successor.map_or(self.last().index, |at| self.segments[at].base);
         if successor.is_none() {
             self.guarded(|wal| {
-                let bytes = segment_for(0, wal.next_header_bytes(&[]));
+                let bytes = segment_bytes_for(0, wal.next_header_bytes(&[]));
                 wal.files.provide(&[wal.options.segment_bytes.max(bytes)])?;
                 wal.roll(bytes, Start::Continues, wal.shape.meta())
             })?;
         }
+
         if needed > up_to {
             return Ok(Some(needed));
         }
+
         mark!("log: a damaged segment is released");
         // Their entries above the successor's base were truncated.
         let count = successor.unwrap_or(self.segments.len() - 1);
         for segment in self.segments.iter_mut().take(count) {
             segment.highest = segment.highest.min(needed);
         }
+
+        // The release takes effect only once its record is synced.
         self.release(needed)?;
         self.sync().map(|_| None)
     }

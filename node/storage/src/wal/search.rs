@@ -62,6 +62,8 @@ impl Search {
             start: 0,
             bytes: Vec::new(),
         };
+
+        // A spare file has lost its segment's name, but still has the header with that number.
         let id = match segment::parse_file_name(name) {
             Some(id) => id,
             None => SegmentHeader::decode(window.at(0, BLOCK_BYTES)?)?.0.id,
@@ -84,9 +86,11 @@ impl Iterator for Search {
                 self.offset += record::ALIGN;
                 continue;
             };
+
             let len = record::record_bytes(header.payload_bytes);
             let bytes = self.window.at(self.offset, len)?;
             self.offset += len;
+
             let payload = &bytes[HEADER_BYTES..][..header.payload_bytes];
             if self.headers.body_matches(bytes, &header)
                 && let Ok(Item::Entry(entry)) = record::decode(&header, payload)

@@ -96,6 +96,7 @@ impl SegmentHeader {
     pub(crate) fn encode(&self) -> (Vec<u8>, u32) {
         let bytes = self.bytes();
         assert!(bytes <= HEADER_BYTES_MAX, "memberships are bounded to fit");
+
         let mut block = Vec::with_capacity(bytes);
         block.extend_from_slice(&MAGIC);
         block.extend_from_slice(&[0; 4]);
@@ -106,23 +107,29 @@ impl SegmentHeader {
             "a segment header is longer than its fields can be"
         );
         block.resize(bytes, 0);
+
+        // The checksum covers all blocks, with zeros in its own field.
         let crc = crc32c(&block);
         block[8..12].copy_from_slice(&crc.to_le_bytes());
         (block, crc)
     }
 
+    /// Returns the header at the start of `bytes` and its checksum, or `None` if it is invalid.
     pub(crate) fn decode(bytes: &[u8]) -> Option<(Self, u32)> {
         let blocks = usize::from(*bytes.get(PREFIX_BYTES - 1)?);
         if blocks == 0 || blocks > BLOCKS_MAX {
             return None;
         }
         let block = bytes.get(..blocks * BLOCK_BYTES)?;
+
+        // The checksum was computed with zeros in its own field.
         let crc = u32_at(block, 8);
         let sum = crc32c(&block[..8]);
         let sum = crc32c_append(sum, &[0; 4]);
         if block[..8] != MAGIC || crc32c_append(sum, &block[12..]) != crc {
             return None;
         }
+
         let mut fields = Reader::new(&block[PREFIX_BYTES..], MEMBERSHIP_IDS_MAX);
         let header = fields.read::<Self>().ok()?;
         // The block count is covered by the checksum, and must match the size of the content.

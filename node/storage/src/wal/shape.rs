@@ -72,11 +72,11 @@ impl LogShape {
 
     /// Returns the size in bytes of the largest membership that a segment header may have to hold.
     pub(crate) fn membership_bytes(&self) -> usize {
-        let kept = self
+        let sizes = self
             .memberships
             .iter()
             .map(|(_, membership)| membership_bytes_max(membership));
-        kept.fold(membership_bytes_max(&self.base.membership), usize::max)
+        sizes.fold(membership_bytes_max(&self.base.membership), usize::max)
     }
 
     /// Returns the base for a new segment: the last entry and the current membership.
@@ -103,19 +103,22 @@ impl LogShape {
         }
     }
 
+    /// Forgets the entries up to `base`, which becomes the new base if it is an entry of the log.
     pub(crate) fn trim(&mut self, base: LogIndex) {
         if base <= self.base.last.index || base > self.last {
             return;
         }
+
         let term = self.term_at(base);
         self.base = self.meta_at(EntryId { term, index: base });
         self.memberships.retain(|(index, _)| *index > base);
+
         // Trim the runs of same-term entries, so that the first starts right after the new base.
-        let inside = self
+        let run_of_base = self
             .runs
             .partition_point(|run| run.0 <= base)
             .saturating_sub(1);
-        self.runs.drain(..inside);
+        self.runs.drain(..run_of_base);
         if let Some(first) = self.runs.first_mut()
             && first.0 <= base
         {

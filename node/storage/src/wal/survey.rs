@@ -37,26 +37,36 @@ pub(crate) struct Survey {
     pub next_id: u32,
 }
 
-/// Surveys `scans`, which must be sorted by segment number. `copy` is the watermark stored outside
-/// the segments. If `log_expected` is set, a log without any segment counts as damaged.
-pub(crate) fn survey(mut scans: Vec<Scan>, copy: Option<Position>, log_expected: bool) -> Survey {
+/// Surveys `scans`, which must be sorted by segment number. `stored_watermark` comes from the
+/// watermark files. If `log_expected` is set, a log without any segment counts as damaged.
+pub(crate) fn survey(
+    mut scans: Vec<Scan>,
+    stored_watermark: Option<Position>,
+    log_expected: bool,
+) -> Survey {
     let mut survey = Survey::default();
+
+    // Every stored watermark is a true statement about the log, so the highest one counts.
     for scan in &scans {
         survey.watermark = survey.watermark.max(scan.synced);
         survey.incarnation = survey.incarnation.max(scan.incarnation);
     }
-    survey.watermark = survey.watermark.max(copy.unwrap_or_default());
-    if is_void(&scans, survey.watermark) {
+    survey.watermark = survey.watermark.max(stored_watermark.unwrap_or_default());
+
+    if ends_in_unused_segment(&scans, survey.watermark) {
         mark!("log: a roll was interrupted");
         survey.void = scans.pop().map(|scan| scan.id);
     }
-    let oldest = oldest(&scans, survey.watermark);
+
+    let oldest = oldest_segment(&scans, survey.watermark);
     survey.leftovers = scans
         .iter()
         .map(|scan| scan.id)
         .filter(|id| *id < oldest)
         .collect();
     scans.retain(|scan| scan.id >= oldest);
+
+    // The last files may be lost. A seal or the watermark can still prove that they existed.
     let last = scans.last().map_or(0, |scan| scan.next.unwrap_or(scan.id));
     let last = last
         .max(survey.watermark.segment)
@@ -65,7 +75,9 @@ pub(crate) fn survey(mut scans: Vec<Scan>, copy: Option<Position>, log_expected:
         fill_holes(&mut scans, oldest.max(1).min(last), last);
     }
     survey.next_id = last + 1;
+
     mark_gaps(&mut scans);
+
     let count = scans.len();
     for (number, scan) in scans.into_iter().enumerate() {
         let place = if number + 1 == count {
@@ -86,58 +98,63 @@ pub(crate) fn survey(mut scans: Vec<Scan>, copy: Option<Position>, log_expected:
 /// Returns the log's oldest segment, according to headers and `Release` records. Such a record
 /// counts even after damage, because files are recycled only after it is synced. It is ignored in a
 /// torn tail: recovery truncates the record, and the released files would then seem to be missing.
-fn oldest(scans: &[Scan], watermark: Position) -> u32 {
+fn oldest_segment(scans: &[Scan], watermark: Position) -> u32 {
     let headers = scans
         .iter()
         .filter_map(|scan| scan.header.as_ref())
         .map(|header| header.oldest);
+
     let last = scans.last().map_or(0, |scan| scan.id);
     let records = scans.iter().flat_map(|scan| {
-        let stays = scan.id != last || scan.end_position() < watermark;
+        let is_flaw_damage = scan.id != last || scan.end_position() < watermark;
         scan.items
             .iter()
-            .chain(scan.later.iter().filter(move |_| stays))
+            .chain(scan.later.iter().filter(move |_| is_flaw_damage))
     });
     let released = records.filter_map(|item| match item {
         Item::Release { oldest } => Some(*oldest),
         _ => None,
     });
+
     let named = headers.chain(released).max();
     // If no header or record names the oldest segment, use the first existing file.
     named.unwrap_or_else(|| scans.first().map_or(0, |scan| scan.id))
 }
 
-fn is_void(scans: &[Scan], watermark: Position) -> bool {
+/// Returns whether the last segment is left from a roll that was interrupted before the seal (W8).
+fn ends_in_unused_segment(scans: &[Scan], watermark: Position) -> bool {
     let [.., before, last] = scans else {
         return false;
     };
     let unused = last.items.is_empty()
         && last.later.is_empty()
         && matches!(last.flaw, Some(Flaw::Zeros | Flaw::Unreadable));
+
     // Damage can hide a seal. The last segment must then stay, because its header may be the only
     // record of where the log ends.
     let is_damaged = before.end_position() < watermark || before.flaw == Some(Flaw::Short);
     unused && before.next.is_none() && !is_damaged && before.id + 1 == last.id
 }
 
+/// Inserts placeholders for the segments from `first` to `last`, inclusive, that have no file.
 fn fill_holes(scans: &mut Vec<Scan>, first: u32, last: u32) {
-    let mut whole = Vec::with_capacity(scans.len());
+    let mut filled = Vec::with_capacity(scans.len());
     let mut expected = first;
     for scan in scans.drain(..) {
-        push_missing(&mut whole, expected, scan.id);
+        push_missing(&mut filled, expected, scan.id);
         expected = scan.id + 1;
-        whole.push(scan);
+        filled.push(scan);
     }
-    push_missing(&mut whole, expected, last + 1);
-    *scans = whole;
+    push_missing(&mut filled, expected, last + 1);
+    *scans = filled;
 }
 
 /// Adds one placeholder for a run of missing segments, so that a number read from a damaged file
 /// cannot determine how much memory is allocated.
-fn push_missing(whole: &mut Vec<Scan>, from: u32, to: u32) {
+fn push_missing(filled: &mut Vec<Scan>, from: u32, to: u32) {
     if from < to {
         mark!("log: a segment is missing");
-        whole.push(Scan::missing(from));
+        filled.push(Scan::missing(from));
     }
 }
 
