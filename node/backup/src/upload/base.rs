@@ -32,12 +32,14 @@ pub(super) fn upload_base(
 ) -> Result<Base, Error> {
     let folder = timeline.to_string();
     let (base, parts) = upload_parts(shared, archive, &folder, &|_, _| {})?;
+
     // Wait until the uploaded logs reach the base's position and time. Otherwise the archive would
     // appear to have a gap, or would offer a restore time whose last writes are missing.
     for waits in 0..LOG_WAITS {
         shared.signal(|signals| signals.is_hurried = true);
         sleep(LOG_PAUSE * (1 << waits));
         shared.check_running()?;
+
         if shared
             .record()
             .timeline
@@ -45,6 +47,7 @@ pub(super) fn upload_base(
         {
             return Err(Error::Interrupted);
         }
+
         let logs = Timeline::list_logs(archive, timeline, base.at.position)?;
         if logs.iter().any(|log| log.to.unix_ms + 1 >= base.at.unix_ms) {
             put_marker(shared, archive, &folder, &base, parts)?;
@@ -52,6 +55,7 @@ pub(super) fn upload_base(
         }
         mark!("backup: a base waits for the logs");
     }
+
     let why = "the timeline's logs did not reach the new base, so the base was discarded";
     Err(Error::Member(why.to_owned()))
 }
@@ -62,11 +66,13 @@ pub(super) fn upload_kept(
     name: &str,
     progress: Progress<'_>,
 ) -> Result<Base, Error> {
+    // A new cluster cannot open the archive until its voters have agreed on the settings.
     let began_ms = shared.now_ms();
     while shared.expects_settings(began_ms) {
         shared.check_running()?;
         sleep(LOG_PAUSE);
     }
+
     let archive = shared.open()?;
     let folder = format!("{KEPT}/{name}");
     if !archive
@@ -78,6 +84,7 @@ pub(super) fn upload_kept(
             archive.url_of(&folder)
         )));
     }
+
     let (base, parts) = upload_parts(shared, &archive, &folder, progress)?;
     put_marker(shared, &archive, &folder, &base, parts)?;
     Ok(base)
@@ -91,10 +98,12 @@ pub(super) fn expire(shared: &Shared, archive: &Archive, timeline: TimelineName,
     let Some(retention_ms) = retention_ms.filter(|_| time.is_settled) else {
         return;
     };
+
     let retention_ms = retention_ms.saturating_add(time.skew_ms.unsigned_abs());
     let result = prune::expire(archive, timeline, base, retention_ms, &mut |_, _| {
         shared.check_running()
     });
+
     match &result {
         Ok(0) | Err(Error::Interrupted) => {}
         Ok(objects) => tracing::info!(objects, "deleted expired objects from the archive"),
@@ -106,13 +115,15 @@ pub(super) fn expire(shared: &Shared, archive: &Archive, timeline: TimelineName,
     shared.state.lock().prune_problem = result.err().map(|error| error.to_string());
 }
 
+/// Takes a snapshot and uploads it in parts. Returns its description and the number of parts. The
+/// snapshot does not count as complete until the caller writes its marker.
 fn upload_parts(
     shared: &Shared,
     archive: &Archive,
     folder: &str,
     progress: Progress<'_>,
 ) -> Result<(Base, u32), Error> {
-    let (mut file, base) = take(shared, archive)?;
+    let (mut file, base) = take_snapshot(shared, archive)?;
     let mut parts = 0;
     let mut part = Vec::new();
     loop {
@@ -123,6 +134,8 @@ fn upload_parts(
         {
             part.extend_from_slice(&piece);
         }
+
+        // After the last part, store the count, so that a listing reveals a missing part.
         if part.is_empty() {
             let name = base.count(folder, parts);
             put(
@@ -133,12 +146,16 @@ fn upload_parts(
             )?;
             return Ok((base, parts));
         }
+
+        // The pause below depends on the time to read and seal the part, not on the upload.
         let name = base.part(folder, parts);
         let sealed = archive.seal(&name, &part, &shared.rng);
         let took = Duration::from_nanos(shared.clock.monotonic_ns() - began_ns);
         put(shared, archive, &name, &sealed)?;
         parts += 1;
         progress(base.bytes - file.remaining_bytes(), base.bytes);
+
+        // The snapshot keeps its segments on the disk, so give up before the disk is full.
         let volume = shared.handle.volume();
         if file.remaining_bytes() > 0 && volume.space().free_bytes < 2 * volume.reserve_bytes() {
             let why = "the member's disk is nearly full, so the snapshot was discarded. Enlarge it";
@@ -149,11 +166,13 @@ fn upload_parts(
 }
 
 /// Takes a snapshot of all applied entries, and returns it with its description as a base.
-fn take(shared: &Shared, archive: &Archive) -> Result<(SnapshotFile, Base), Error> {
+fn take_snapshot(shared: &Shared, archive: &Archive) -> Result<(SnapshotFile, Base), Error> {
     let reader = shared.trusted_reader()?;
     let backup = reader.backup();
     shared.await_durable(&reader.log())?;
     let file = backup.take()?;
+
+    // No change in a base may be later than its time, but a timestamp far in the future is ignored.
     let now_ms = shared.unix_ms();
     let changed_ms = Some(reader.last_change_ms())
         .filter(|changed_ms| *changed_ms <= now_ms + CLOCK_TOLERANCE_MS);
@@ -188,6 +207,7 @@ fn put_marker(
     )
 }
 
+/// Uploads one object, with retries. Fails if the cluster's URL or key has changed.
 fn put(shared: &Shared, archive: &Archive, name: &str, sealed: &bytes::Bytes) -> Result<(), Error> {
     let mut attempts = 1;
     loop {

@@ -39,12 +39,16 @@ pub(super) fn cut(
     {
         return Ok(Some(cut));
     }
+
+    // The hint is missing or no longer fits, so search for a batch boundary.
     match log.seek(LogIndex(end.position.index))? {
         Some(place) => read(log, end, place, bytes_max, now_ms),
         None => Ok(None),
     }
 }
 
+/// Reads from the batch boundary `from`, and collects the records after `end`. Returns `None`
+/// unless the digests prove that they continue the archive.
 fn read(
     log: &LogReader,
     end: Point,
@@ -59,7 +63,8 @@ fn read(
     let mut records = Vec::new();
     let mut is_intact = true;
     let mut has_future_record = false;
-    let is_there = log.feed(from, &mut |fed| {
+
+    let is_readable = log.feed(from, &mut |fed| {
         match fed {
             Fed::Record(record, packed) => {
                 digest.add(&record);
@@ -72,12 +77,15 @@ fn read(
                         dated => to.unix_ms = to.unix_ms.max(dated.saturating_sub(1)),
                     }
                 } else {
+                    // The archive has this record already. Skip records until the digests match.
                     has_joined = digest.0 == end.position.digest;
                     mark!("backup: joins inside a batch", has_joined);
                 }
             }
             Fed::Mark(place) => {
                 let index = place.mark.applied.index.0;
+                // At each batch boundary, the records must add up to its digest. The archive's end
+                // must be found at or before its index, and new records must lead to a later index.
                 is_intact = digest.0 == place.mark.digest
                     && (has_joined || index < end.position.index)
                     && (records.is_empty() || index > end.position.index);
@@ -89,8 +97,9 @@ fn read(
         }
         ControlFlow::Continue(())
     })?;
+
     to.position = Position::from(next.mark);
-    let follows = is_there && is_intact && has_joined && to.position.index >= end.position.index;
+    let follows = is_readable && is_intact && has_joined && to.position.index >= end.position.index;
     Ok(follows.then_some(Cut {
         log: Log {
             from: end.position,
@@ -121,6 +130,7 @@ pub(super) fn relation(log: &LogReader, position: Position) -> Result<Relation, 
     let Some(from) = log.seek(LogIndex(position.index))? else {
         return Ok(Relation::Unknown);
     };
+
     let mut digest = Digest(from.mark.digest);
     let mut found = Relation::Unknown;
     if digest.0 == position.digest {
@@ -128,9 +138,12 @@ pub(super) fn relation(log: &LogReader, position: Position) -> Result<Relation, 
     } else if from.mark.applied.index.0 == position.index {
         return Ok(Relation::Differs);
     }
+
+    // The position may be inside a batch, so compare the digest after each record.
     log.feed(from, &mut |fed| {
         match fed {
             Fed::Record(record, _) => digest.add(&record),
+            // The records do not add up to this boundary's digest, so they prove nothing.
             Fed::Mark(place) if digest.0 != place.mark.digest => return ControlFlow::Break(()),
             Fed::Mark(place) if place.mark.applied.index.0 >= position.index => {
                 found = Relation::Differs;

@@ -49,6 +49,7 @@ impl Frontier {
             .flatten();
         let start = starts.max_by_key(|point| point.position.index);
         let start = start.or(logs.first().map(|log| log.to))?;
+
         // The chain of logs stops before a lost log, so the leader uploads those records again.
         let route = catalog::route_after(start, logs);
         Some(Self {

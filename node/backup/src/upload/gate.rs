@@ -98,9 +98,11 @@ impl Gate {
     /// Returns the archive with the cluster's key, wherever the member's file has it.
     pub fn open(&self, record: &Record, voters: Voters) -> Result<Archive, Error> {
         let (own, mut archive) = self.load()?;
+        // Settings that need consent fail in `check` below, with a more specific message.
         if voters.await_settings(record) && !needs_consent(record, &own) {
             return Err(Error::Setting(UNDECIDED.to_owned()));
         }
+
         if let Some(agreed) = &record.settings {
             archive.keys.write_with(agreed.key);
         }
@@ -123,7 +125,7 @@ impl Gate {
     pub fn retention_ms(&self, record: &Record) -> Option<u64> {
         let agreed = record.settings.as_ref()?;
         let is_shared = agreed.url == self.url && agreed.retention_ms == self.retention_ms;
-        Some(self.retention_ms).filter(|it| is_shared && *it > 0)
+        Some(self.retention_ms).filter(|ms| is_shared && *ms > 0)
     }
 
     fn load(&self) -> Result<(Settings, Archive), Error> {
@@ -162,10 +164,14 @@ pub(super) fn adopts(
     members: &[Declaring],
     voters: Voters,
 ) -> bool {
-    let mut agreeing = members.iter().filter(|it| it.declared.settings == *own);
+    let mut agreeing = members
+        .iter()
+        .filter(|member| member.declared.settings == *own);
     let has_majority = 2 * agreeing.clone().filter(|it| it.is_voter).count() > voters.count;
+    // A majority is enough, unless the change weakens the encryption. An administrator's consent is
+    // enough even without a majority.
     let is_wanted = has_majority && !needs_consent(record, own);
-    let is_accepted = agreeing.any(|voter| voter.declared.accepted_in == Some(voters.term));
+    let is_accepted = agreeing.any(|member| member.declared.accepted_in == Some(voters.term));
     record.settings.as_ref() != Some(own) && (is_wanted || is_accepted)
 }
 
@@ -176,6 +182,7 @@ pub(super) fn dissent(record: &Record, members: &[Declaring]) -> Option<String> 
     // In a tie, the advice must not be to remove a key.
     let rank = |one: &&Settings| (all.clone().filter(|it| it == one).count(), one.key != 0);
     let agreed = record.settings.as_ref().or(all.clone().max_by_key(rank))?;
+
     members.iter().find_map(|Declaring { name, declared, .. }| {
         if let Some(why) = &declared.problem {
             return Some(format!(
@@ -208,6 +215,7 @@ fn difference(record: &Record, agreed: &Settings, own: &Settings) -> Option<Stri
     } else {
         return None;
     };
+
     Some(match needs_consent(record, own) {
         true => format!("{what}. Correct its key file. {ACCEPT}"),
         false => format!("{what}. {SAME_SETTINGS}"),

@@ -25,8 +25,8 @@ pub(super) struct Survey<'a> {
 }
 
 impl Uploader {
-    /// Continues the cluster's timeline or starts a new one. Returns whether the listing is still
-    /// complete, which is false if this call wrote lineage objects.
+    /// Continues the cluster's timeline or starts a new one. Returns true only if it continued a
+    /// listed timeline and wrote no lineage objects. Otherwise, the archive must be listed again.
     pub(super) fn join(&mut self, survey: &Survey<'_>) -> Result<bool, Error> {
         let Survey {
             archive,
@@ -34,77 +34,96 @@ impl Uploader {
             log,
             writer,
         } = survey;
-        let record = self.adopt(survey)?;
+
+        let record = self.adopt_legacy_timeline(survey)?;
         let listed = record.timeline.and_then(|name| catalog.get(name));
         let is_encrypted = archive.keys.writing().is_some();
-        let is_own = record.timeline.is_some_and(|it| writer.wrote(it));
-        let fits = is_own
+        let is_own = record.timeline.is_some_and(|name| writer.wrote(name));
+        let can_append = is_own
             && record
                 .timeline
-                .is_some_and(|it| it.is_encrypted == is_encrypted);
-        let before = self.frontier.take();
+                .is_some_and(|name| name.is_encrypted == is_encrypted);
+        let previous = self.frontier.take();
         let origin = |kind, revision| Origin {
             kind,
             parent: record.timeline,
             revision,
             unix_ms: 0,
         };
+
+        // A restored cluster never appends to the timeline of its source.
         if let (Some(_), Some(revision)) = (record.timeline, record.restored) {
             return self.start(survey, &record, origin(Kind::Restored, revision), None);
         }
+
+        // The record names no timeline, or the archive has no log or base of it. It is a gap only
+        // if this leader has seen that timeline before.
         let Some((listed, frontier)) =
             listed.and_then(|timeline| Some((timeline, Frontier::of(timeline, None)?)))
         else {
-            let gap = before.filter(|it| Some(it.timeline) == record.timeline);
+            let gap = previous.filter(|frontier| Some(frontier.timeline) == record.timeline);
             let gap = gap.map(|frontier| format!("timeline {} was deleted", frontier.timeline));
             return match (record.timeline, record.origin) {
-                (Some(name), _) if fits => self.begin(survey, name, record.origin, gap),
+                (Some(name), _) if can_append => self.begin(survey, name, record.origin, gap),
                 (_, Some(origin)) if is_own => self.start(survey, &record, origin, gap),
                 (Some(_), _) => self.start(survey, &record, origin(Kind::Diverged, 0), gap),
                 (None, _) => self.start(survey, &record, origin(Kind::Created, 0), gap),
             };
         };
+
+        // If the archive ends where this leader left it, that end needs no check, and the place in
+        // the revision log is still valid.
         let name = frontier.timeline;
         let end = frontier.end;
-        if before.map(|it| it.end.position) == Some(end.position) {
-            self.proven.insert(end.position);
+        if previous.map(|it| it.end.position) == Some(end.position) {
+            self.verified_tips.insert(end.position);
         } else {
             self.place = None;
         }
+
         if let Some(revision) = self.divergence(log, listed, is_own)? {
             let why = format!("timeline {name} has changes that this cluster does not have");
             return self.start(survey, &record, origin(Kind::Diverged, revision), Some(why));
         }
-        self.frontier = Some(frontier).filter(|_| fits);
+
+        // No other history was found in the timeline, so try to append to it.
+        self.frontier = Some(frontier).filter(|_| can_append);
         // Another timeline has declared this one ended. Upload a log promptly to disprove that.
         self.is_hurried |= catalog.is_replaced(listed);
-        if fits && self.upload(archive, log, true)? {
+        if can_append && self.upload(archive, log, true)? {
             self.shared.state.lock().listed = Some(frontier);
-            return self.introduce(survey, name, record.origin);
+            return self.write_lineage(survey, name, record.origin);
         }
+
+        // The timeline cannot be extended. For example, it ends in the future, its writer or its
+        // encryption differs, or this member lacks the records after its end.
         let last = self.frontier.map_or(end, |frontier| frontier.end);
         if self.is_misdated(last) {
             mark!("backup: the archive is dated ahead");
             return self.start(survey, &record, origin(Kind::Retimed, last.revision), None);
         }
-        let gap = fits.then(|| {
+        let gap = can_append.then(|| {
             format!("the leader does not have the changes that follow {end} in timeline {name}")
         });
         self.start(survey, &record, origin(Kind::Continued, end.revision), gap)
     }
 
     /// Takes over a timeline that Quorate 0.1.1 started. Returns the cluster's backup record.
-    fn adopt(&self, survey: &Survey<'_>) -> Result<Record, Error> {
+    fn adopt_legacy_timeline(&self, survey: &Survey<'_>) -> Result<Record, Error> {
         let record = self.shared.record();
         let found = survey.catalog.timelines.iter().rfind(|old| {
             old.origin.is_none()
                 && survey.writer.wrote(old.name)
                 && Some(old.name) > record.timeline
         });
-        match found.and_then(|it| Frontier::of(it, None)) {
-            Some(it) if relation(survey.log, it.end.position)? == Relation::Contains => {
+
+        // A recreated cluster can have the same UUID, so the digest must prove that it is ours.
+        match found.and_then(|timeline| Frontier::of(timeline, None)) {
+            Some(frontier)
+                if relation(survey.log, frontier.end.position)? == Relation::Contains =>
+            {
                 self.shared.change_record(&record, |record| {
-                    record.timeline = Some(it.timeline);
+                    record.timeline = Some(frontier.timeline);
                     record.origin = None;
                     record.restored = None;
                 })
@@ -121,20 +140,23 @@ impl Uploader {
         timeline: &Timeline,
         is_own: bool,
     ) -> Result<Option<u64>, Error> {
+        // Find the tip of each branch: a position at which a log ends and no log continues.
         let steps = timeline
             .logs
             .iter()
             .filter(|log| log.from != log.to.position);
         let starts = BTreeSet::from_iter(steps.map(|it| it.from));
         let ends = timeline.logs.iter().map(|it| it.to.position);
-        let tips = BTreeSet::from_iter(ends.filter(|it| !starts.contains(it)));
-        self.proven.retain(|it| tips.contains(it));
-        for tip in &tips - &self.proven {
+        let tips = BTreeSet::from_iter(ends.filter(|end| !starts.contains(end)));
+        self.verified_tips.retain(|tip| tips.contains(tip));
+
+        for tip in &tips - &self.verified_tips {
             let is_last = Some(&tip) == tips.last();
             match relation(log, tip)? {
                 Relation::Contains => {}
                 Relation::Unknown if is_own || !is_last => {}
                 Relation::Unknown | Relation::Differs => {
+                    // The logs match up to some point and differ after it, so bisect the route.
                     let first = timeline.logs[0].to;
                     let route = catalog::route(first.position, &timeline.logs);
                     let common = route.partition_point(|step| {
@@ -146,7 +168,7 @@ impl Uploader {
                     ));
                 }
             }
-            self.proven.insert(tip);
+            self.verified_tips.insert(tip);
         }
         Ok(None)
     }
@@ -160,6 +182,8 @@ impl Uploader {
         gap: Option<String>,
     ) -> Result<bool, Error> {
         self.frontier = None;
+
+        // The name must sort after every known timeline, even if the clock has gone back.
         let unix_ms = self.shared.handle.time().unix_ms;
         let listed = survey.catalog.timelines.iter().map(|it| it.name);
         let last_s = listed.chain(origin.parent).map(|it| it.started_s).max();
@@ -170,6 +194,7 @@ impl Uploader {
             random: self.shared.rng.lock().next_u64() as u32,
             is_encrypted: survey.archive.keys.writing().is_some(),
         };
+
         let origin = Some(Origin { unix_ms, ..origin });
         self.shared.change_record(seen, |record| {
             record.timeline = Some(name);
@@ -177,6 +202,7 @@ impl Uploader {
             record.restored = None;
         })?;
         self.report_gap(name, gap);
+
         match self.pass_barrier(survey.log)? {
             true => self.begin(survey, name, origin, None),
             false => Ok(false),
@@ -192,7 +218,8 @@ impl Uploader {
         gap: Option<String>,
     ) -> Result<bool, Error> {
         self.report_gap(timeline, gap);
-        self.introduce(survey, timeline, origin)?;
+        self.write_lineage(survey, timeline, origin)?;
+
         let to = self.durable_point(survey.log);
         let first = Log {
             from: to.position,
@@ -202,8 +229,11 @@ impl Uploader {
         let name = first.name(&timeline.to_string());
         survey.archive.put_empty(&name, &self.shared.rng)?;
         tracing::info!(%timeline, revision = to.revision, "started a backup timeline");
+
+        // A new timeline cannot be restored without a base, so cancel any pause before the next
+        // one.
         self.place = None;
-        self.base_ms = 0;
+        self.next_base_ms = 0;
         self.publish(Frontier::new(timeline, to));
         Ok(false)
     }
@@ -218,7 +248,7 @@ impl Uploader {
     }
 
     /// Writes the timeline's missing origin and claim objects. Returns true if none were missing.
-    fn introduce(
+    fn write_lineage(
         &self,
         survey: &Survey<'_>,
         timeline: TimelineName,
@@ -226,15 +256,17 @@ impl Uploader {
     ) -> Result<bool, Error> {
         let catalog = &survey.catalog;
         let folder = timeline.to_string();
-        let is_stated = catalog
+        let has_origin = catalog
             .lineage_of(timeline)
             .is_some_and(|it| it.origin.is_some());
-        let stated = origin
-            .filter(|_| !is_stated)
+        let origin_name = origin
+            .filter(|_| !has_origin)
             .map(|origin| origin.name(&folder));
+
         let claims = catalog.due_claims(timeline, origin, self.durable_point(survey.log));
-        let claims = claims.iter().map(|it| it.name(&folder));
-        let names = Vec::from_iter(stated.into_iter().chain(claims));
+        let claims = claims.iter().map(|claim| claim.name(&folder));
+
+        let names = Vec::from_iter(origin_name.into_iter().chain(claims));
         for name in &names {
             survey.archive.put_empty(name, &self.shared.rng)?;
         }
@@ -254,7 +286,7 @@ impl Uploader {
 /// Describes the timelines that prevent a restore from choosing `own` automatically.
 pub(super) fn conflict(catalog: &Catalog, own: TimelineName) -> Option<String> {
     let mut others = catalog.current();
-    others.retain(|it| it.name != own);
+    others.retain(|timeline| timeline.name != own);
     (!others.is_empty()).then(|| {
         format!(
             "the archive also has {}, so a restore cannot choose this cluster's timeline {own} \

@@ -6,6 +6,7 @@
 //! behind.
 
 mod base;
+mod base_schedule;
 mod cut;
 mod frontier;
 mod gate;
@@ -180,13 +181,17 @@ impl Archiver {
             wake: Condvar::new(),
             keeping: Mutex::default(),
         });
+
+        // `shared` owns the handle, so a strong reference in its callback would form a cycle.
         let reporter = Arc::downgrade(&shared);
         shared.handle.set_backup_reporter(Arc::new(move || {
             Some(encoded(&reporter.upgrade()?.own_report()).into())
         }));
+
         let uploader = Uploader::new(Arc::clone(&shared));
         let (end, ended) = oneshot::channel();
         spawn("backup", move || {
+            // The sender is dropped when the thread exits, which is what `close` waits for.
             let _end: oneshot::Sender<()> = end;
             uploader.run();
         })?;
@@ -212,10 +217,11 @@ impl Archiver {
         if status.role == Role::Leader {
             return shared.own_report();
         }
-        let leaders = shared
+
+        let from_leader = shared
             .last_report()
             .filter(|(from, _)| *from == status.leader);
-        leaders.map_or_else(|| Report::unknown(status.leader), |(_, report)| report)
+        from_leader.map_or_else(|| Report::unknown(status.leader), |(_, report)| report)
     }
 
     /// Asks the leader to check the archive, unless it has just done so.
@@ -251,6 +257,7 @@ impl Archiver {
             newest >= Some(base_index) && listed.end.position.index >= index
         });
         let listed = listed.ok_or_else(|| state.failure().map(|it| it.text.clone()))?;
+        // On the leader, `report` locks the state again.
         drop(state);
         Ok(self.report().with_listing(&listed))
     }
@@ -266,6 +273,7 @@ impl Archiver {
             }
             _ => {}
         }
+
         let shared = Arc::clone(&self.shared);
         let name = name.to_owned();
         let started = spawn("backup-keep", move || {
@@ -275,6 +283,8 @@ impl Archiver {
             });
             show(kept.map_or_else(|error| Keeping::Failed(error.to_string()), Keeping::Done));
         });
+
+        // The lock is still held, so this cannot overwrite the new thread's progress.
         let progress = started.map_or_else(
             |error| Keeping::Failed(error.to_string()),
             |_| Keeping::Running(0, 0),
@@ -287,12 +297,14 @@ impl Archiver {
         let shared = &self.shared;
         let report = self.report();
         let metrics = &shared.metrics.backup;
+        // This factor is 0 on a follower, so only the leader exports the archive's progress.
         let uploads = u64::from(report.uploads);
         let in_use = shared
             .handle
             .reader()
             .map_or(0, |reader| reader.sizes().in_use);
         let base_ms = report.bases.map_or(0, |(_, newest)| newest.at.unix_ms);
+
         for (gauge, value) in [
             (
                 &metrics.interval,
@@ -326,6 +338,7 @@ impl Archiver {
         {
             tracing::warn!("timed out backing up the last changes; the next leader will");
         }
+
         self.abort();
     }
 
@@ -358,20 +371,24 @@ impl Shared {
     fn voters(&self) -> Voters {
         let status = self.handle.status();
         let voters = status.members.iter().filter(|member| !member.learner);
-        let known = voters.clone().map(|it| status.versions.members.get(&it.id));
+        let versions = voters
+            .clone()
+            .map(|voter| status.versions.members.get(&voter.id));
         Voters {
             count: voters.count(),
             term: status.term,
-            has_silent: known.flatten().any(|it| it.protocol < SETTINGS_PROTOCOL),
+            has_silent: versions.flatten().any(|it| it.protocol < SETTINGS_PROTOCOL),
         }
     }
 
-    /// Returns whether the first settings can still be expected, for a wait that has begun then.
+    /// Returns whether to keep waiting for the voters to report their backup settings. The wait
+    /// began at `since_ms`.
     fn expects_settings(&self, since_ms: u64) -> bool {
-        let is_patient = self.now_ms() < since_ms + AGREEMENT_MS;
-        is_patient && self.gate.problem().is_none() && self.voters().await_settings(&self.record())
+        let is_in_time = self.now_ms() < since_ms + AGREEMENT_MS;
+        is_in_time && self.gate.problem().is_none() && self.voters().await_settings(&self.record())
     }
 
+    /// Returns the settings that this member reports, or `None` before it has tried to read them.
     fn declared(&self) -> Option<Declared> {
         let consent = *self.consent.lock();
         let consent = consent.filter(|(_, until_ms)| self.now_ms() < *until_ms);
@@ -390,6 +407,7 @@ impl Shared {
         let status = self.handle.status();
         let own = self.declared().map(|declared| (status.member_id, declared));
         let peers = self.handle.peer_backup_settings(REPORT_AGE_MS_MAX);
+
         let decode =
             |(id, bytes): (u64, Arc<[u8]>)| Some((id, codec::Reader::new(&bytes, 0).read().ok()?));
         let describe = |(id, declared)| {
@@ -400,6 +418,7 @@ impl Shared {
                 declared,
             })
         };
+
         let all = own.into_iter().chain(peers.into_iter().filter_map(decode));
         all.filter_map(describe).collect()
     }
@@ -414,10 +433,12 @@ impl Shared {
             self.handle.time().unix_ms.saturating_sub(since_ms)
         });
         let times = (self.now_ms(), self.settings.interval_ms, recorded_lag_ms);
+
         let state = self.state.lock();
         let mut report = state.report(digest, times);
         let has_conflict = state.conflict.is_some();
         drop(state);
+
         // The members' reports name the member, which this member's own failure does not.
         if matches!(report.health, Health::Ok | Health::Misconfigured)
             && !has_conflict
@@ -429,6 +450,7 @@ impl Shared {
                 false => why,
             });
         }
+
         Report {
             settings: self.compared_settings(),
             ..report
@@ -475,6 +497,7 @@ impl Shared {
             let stored = self.handle.set_backup_record(record.to_string()).await;
             stored.ok().map(|()| record)
         };
+
         let result = wait_for(&mut pin!(changed), 2 * BARRIER_TIMEOUT);
         let why = "the leader cannot record the state of the backup, because it cannot commit or \
                    has been replaced";
@@ -489,11 +512,12 @@ impl Shared {
     }
 
     /// Waits for a signal or for `pause`. Returns the signals, and clears the one-time requests.
-    fn signals(&self, pause: Duration) -> Signals {
+    fn wait_for_signals(&self, pause: Duration) -> Signals {
         let mut signals = self.signals.lock();
         if !(signals.is_hurried || signals.is_awaited || signals.is_closing || signals.is_dropped) {
             self.wake.wait_for(&mut signals, pause);
         }
+
         let taken = *signals;
         signals.is_hurried = false;
         signals.is_awaited = false;

@@ -123,9 +123,10 @@ impl Report {
                  every member the same backup settings"
             ));
         }
+
         Self {
             uploads: false,
-            checked_ms: self.checked_ms.map(|it| it.saturating_add(age_ms)),
+            checked_ms: self.checked_ms.map(|ms| ms.saturating_add(age_ms)),
             ..self
         }
     }
@@ -143,7 +144,7 @@ impl Report {
 
     /// Returns whether the report shows a failure, or is based on a check at most `age_ms` old.
     pub fn is_recent(&self, age_ms: u64) -> bool {
-        let is_checked = self.checked_ms.is_some_and(|it| it <= age_ms);
+        let is_checked = self.checked_ms.is_some_and(|ms| ms <= age_ms);
         is_checked || self.is_failing || self.health == Health::Lagging
     }
 }
@@ -157,6 +158,7 @@ pub(super) struct Problem {
 }
 
 impl Problem {
+    /// Describes `error` as the failure that follows `last`, and counts the failures in a row.
     pub fn after(last: Option<&Self>, error: &Error) -> Self {
         let health = match error {
             Error::Setting(_) => Health::Misconfigured,
@@ -217,7 +219,7 @@ impl State {
         !is_failing
             && self
                 .checked_ms
-                .is_none_or(|it| now_ms >= it + CHECK_PAUSE_MS)
+                .is_none_or(|checked_ms| now_ms >= checked_ms + CHECK_PAUSE_MS)
     }
 
     pub fn failure(&self) -> Option<&Problem> {
@@ -231,13 +233,18 @@ impl State {
     pub fn report(&self, digest: Option<u64>, times: (u64, u64, u64)) -> Report {
         let (now_ms, interval_ms, recorded_lag_ms) = times;
         let frontier = self.frontier;
-        let is_behind = frontier.is_none_or(|it| Some(it.end.position.digest) != digest);
+
+        // A member whose digest equals the archive's has no lag, however old the last upload is.
+        let is_behind =
+            frontier.is_none_or(|frontier| Some(frontier.end.position.digest) != digest);
         let lag_ms = match self.uploads && is_behind {
             true => now_ms
                 .saturating_sub(self.caught_up_ms)
                 .max(recorded_lag_ms),
             false => 0,
         };
+
+        // The first condition that holds decides the health.
         let bases = frontier.and_then(|it| it.bases);
         let (health, problem) = match (self.failure(), &self.conflict) {
             (Some(failure), _) => (failure.health, failure.text.clone()),
@@ -256,15 +263,18 @@ impl State {
             }
             _ => (Health::Ok, String::new()),
         };
+
+        // A gap is reported only while the timeline that it caused is the current one.
         let timeline = frontier.map(|it| it.timeline);
         let gap = self.gap.clone().filter(|(name, _)| Some(*name) == timeline);
+
         Report {
             uploads: true,
             health,
             problem: Some(problem).filter(|it| !it.is_empty()),
             is_failing: self.failure().is_some(),
             settings: Default::default(),
-            checked_ms: self.checked_ms.map(|it| now_ms.saturating_sub(it)),
+            checked_ms: self.checked_ms.map(|at_ms| now_ms.saturating_sub(at_ms)),
             end: frontier.map(|frontier| (frontier.timeline, frontier.end)),
             bases,
             lag_ms,

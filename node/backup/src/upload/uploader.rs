@@ -6,9 +6,8 @@
 //! 2. It passes a read barrier and waits until that state is durable. It then has every record that
 //!    any earlier leader can have uploaded before the listing.
 //! 3. It uploads the records after the end. If it cannot, `joining` starts a new timeline.
-//! 4. If a base is due, it starts a second thread for that.
+//! 4. If a base is due, `base_schedule` starts a second thread for that.
 
-use super::base;
 use super::cut::{Relation, cut, relation};
 use super::frontier::{Frontier, Writer};
 use super::gate;
@@ -21,17 +20,16 @@ use crate::error::Error;
 use crate::names::{Base, Point, Position, TimelineName};
 use crate::record::Settings;
 use quorate_base::codec::encoded;
-use quorate_base::env::threads::{spawn, wait_for};
+use quorate_base::env::threads::wait_for;
 use quorate_kv::CLOCK_TOLERANCE_MS;
 use quorate_member::Role;
-use quorate_member::config::QUOTA_BYTES_DEFAULT;
 use quorate_raft::LogIndex;
 use quorate_storage::revision_log::{LogReader, Place};
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::sync::oneshot;
 
 /// How often the thread checks the member's role.
 const POLL: Duration = Duration::from_millis(250);
@@ -40,16 +38,14 @@ pub(super) const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 const DECLARE_MS: u64 = 1_000;
 /// The longest pause before a failed upload is retried, even if the upload interval is longer.
 const RETRY_MS: u64 = 5_000;
-/// The longest pause after a failed base upload. Each attempt copies up to one segment file.
-const BASE_RETRY_MS_MAX: u64 = 300_000;
 
 pub(super) struct Uploader {
     pub shared: Arc<Shared>,
     /// The member's identity and revision log, kept for the last upload after it has stopped.
     source: Option<(Writer, LogReader)>,
     /// The timeline in the replicated backup record, cached for the final upload at shutdown.
-    named: Option<TimelineName>,
-    leads: bool,
+    recorded: Option<TimelineName>,
+    pub leads: bool,
     /// Whether a client or a base upload is waiting for the log upload in progress.
     pub is_hurried: bool,
     /// Whether the upload in progress may be the last one for a long time.
@@ -58,16 +54,16 @@ pub(super) struct Uploader {
     pub frontier: Option<Frontier>,
     pub place: Option<Place>,
     /// The end positions of archived branches that were already checked against this member's log.
-    pub proven: BTreeSet<Position>,
+    pub verified_tips: BTreeSet<Position>,
     /// An index and a time, such that no entry after the index had been acknowledged by that time.
     pub covered: Option<(u64, u64)>,
-    base: Option<oneshot::Receiver<Result<Base, Error>>>,
+    pub base_upload: Option<oneshot::Receiver<Result<Base, Error>>>,
     /// The monotonic times at which the next log, listing, required base and optional base are due.
-    round_ms: u64,
-    survey_ms: u64,
-    pub base_ms: u64,
-    refresh_ms: u64,
-    declare_ms: u64,
+    next_round_ms: u64,
+    next_survey_ms: u64,
+    pub next_base_ms: u64,
+    pub next_optional_base_ms: u64,
+    next_declare_ms: u64,
     /// The leader's ID, and the monotonic time at which this member has learned it.
     leader: (u64, u64),
 }
@@ -77,33 +73,33 @@ impl Uploader {
         Self {
             shared,
             source: None,
-            named: None,
+            recorded: None,
             leads: false,
             is_hurried: false,
             is_handing_over: false,
             frontier: None,
             place: None,
-            proven: BTreeSet::new(),
+            verified_tips: BTreeSet::new(),
             covered: None,
-            base: None,
-            round_ms: 0,
-            survey_ms: 0,
-            base_ms: 0,
-            refresh_ms: 0,
-            declare_ms: 0,
+            base_upload: None,
+            next_round_ms: 0,
+            next_survey_ms: 0,
+            next_base_ms: 0,
+            next_optional_base_ms: 0,
+            next_declare_ms: 0,
             leader: (0, 0),
         }
     }
 
     pub fn run(mut self) {
         loop {
-            let signals = self.shared.signals(POLL);
+            let signals = self.shared.wait_for_signals(POLL);
             if signals.is_dropped {
                 return;
             }
-            self.observe();
+            self.observe_member();
             if signals.is_closing {
-                return self.hand_over();
+                return self.upload_last_changes();
             }
             self.declare_settings();
             self.step(signals);
@@ -111,12 +107,13 @@ impl Uploader {
     }
 
     /// Reads the member's identity and quota, which can change at any time.
-    fn observe(&mut self) {
+    fn observe_member(&mut self) {
         let shared = &self.shared;
         let status = self.shared.handle.status();
         if status.leader == 0 || status.leader != self.leader.0 {
             self.leader = (status.leader, shared.now_ms());
         }
+
         let (Some(reader), Some(uuid)) = (shared.handle.reader(), status.cluster_uuid) else {
             return;
         };
@@ -124,12 +121,14 @@ impl Uploader {
         let epoch = status.epoch;
         let is_trusted = shared.trusted_reader().is_ok();
         let log = reader.log();
+
         // A snapshot replaces the log, and a new segment can have the ID and nonce of an old one.
         if !self.source.as_ref().is_some_and(|(_, it)| it.is_same(&log)) {
             self.place = None;
         }
         self.source = is_trusted.then_some((Writer { cluster, epoch }, log));
-        self.named = shared.record().timeline;
+        self.recorded = shared.record().timeline;
+
         shared
             .hold
             .set_quota((shared.quota)(), reader.sizes().in_use);
@@ -139,11 +138,12 @@ impl Uploader {
 
     fn declare_settings(&mut self) {
         let shared = &self.shared;
-        if shared.now_ms() >= self.declare_ms {
-            self.declare_ms = shared.now_ms() + DECLARE_MS;
+        if shared.now_ms() >= self.next_declare_ms {
+            self.next_declare_ms = shared.now_ms() + DECLARE_MS;
             // The gate keeps the error for the report.
             drop(shared.gate.reload());
         }
+
         if let Some(declared) = shared.declared() {
             shared.handle.set_backup_settings(encoded(&declared).into());
         }
@@ -165,7 +165,7 @@ impl Uploader {
             self.shared
                 .change_record(&seen, |record| record.adopt(own))?;
             tracing::info!(url, key, "recorded the backup settings of the cluster");
-            self.survey_ms = 0;
+            self.next_survey_ms = 0;
             self.shared.state.lock().log_problem = None;
         }
         Ok(())
@@ -176,21 +176,25 @@ impl Uploader {
         wait_for(&mut pin!(barrier), BARRIER_TIMEOUT) == Some(Ok(()))
     }
 
+    /// Runs one round if it is due: an upload, or on a follower a check of the archive's end.
     fn step(&mut self, signals: Signals) {
         let leads = self.shared.handle.status().role == Role::Leader;
         let now_ms = self.shared.now_ms();
         if leads != self.leads {
             self.change_role(leads, now_ms);
         }
-        let has_base = self.collect_base(now_ms);
-        let is_asked = leads && self.shared.handle.take_backup_request();
-        let is_asked = is_asked && self.shared.state.lock().is_check_allowed(now_ms);
-        if has_base || is_asked || signals.is_awaited {
-            self.survey_ms = 0;
+
+        // A new base and a client's request both need a fresh listing of the archive.
+        let base_uploaded = self.collect_base(now_ms);
+        let check_requested = leads && self.shared.handle.take_backup_request();
+        let check_requested = check_requested && self.shared.state.lock().is_check_allowed(now_ms);
+        if base_uploaded || check_requested || signals.is_awaited {
+            self.next_survey_ms = 0;
         }
-        let is_wanted = match leads {
-            true => now_ms >= self.round_ms || has_base || is_asked,
-            false => now_ms >= self.round_ms && self.shared.state.lock().held_bytes > 0,
+
+        let is_round_due = match leads {
+            true => now_ms >= self.next_round_ms || base_uploaded || check_requested,
+            false => now_ms >= self.next_round_ms && self.shared.state.lock().held_bytes > 0,
         };
         // Consent is valid only for a moment, so it does not wait for the next attempt.
         let is_adopting = leads
@@ -198,21 +202,26 @@ impl Uploader {
                 .shared
                 .gate
                 .settings()
-                .is_some_and(|it| self.adopts(&it));
+                .is_some_and(|own| self.adopts(&own));
         self.is_hurried = signals.is_hurried || signals.is_awaited;
-        let is_early = !is_adopting && self.shared.expects_settings(self.leader.1);
-        if is_early || !(is_wanted || is_adopting || self.is_hurried) {
+
+        // After an election, give the voters time to agree on the first settings.
+        let awaits_settings = !is_adopting && self.shared.expects_settings(self.leader.1);
+        if awaits_settings || !(is_round_due || is_adopting || self.is_hurried) {
             return;
         }
+
         let result = match leads {
             true => self.lead(signals, now_ms),
-            false if self.is_hurried => self.assist(signals, now_ms),
-            false => self.follow(),
+            false if self.is_hurried => self.upload_as_follower(signals, now_ms),
+            false => self.follow_archive(),
         };
+
+        // A leader that still needs a listing runs its next round without a pause.
         let interval_ms = self.shared.settings.interval_ms;
-        self.round_ms = now_ms
+        self.next_round_ms = now_ms
             + match result {
-                Ok(()) if leads && self.survey_ms == 0 => 0,
+                Ok(()) if leads && self.next_survey_ms == 0 => 0,
                 Ok(()) => interval_ms,
                 Err(_) => interval_ms.min(RETRY_MS),
             };
@@ -230,7 +239,8 @@ impl Uploader {
 
     fn note_failure(&mut self, error: &Error) {
         // List again: the upload may have succeeded, and a write-once bucket rejects a repeat.
-        self.survey_ms = 0;
+        self.next_survey_ms = 0;
+
         let mut state = self.shared.state.lock();
         let problem = Problem::after(state.log_problem.as_ref(), error);
         if problem.times.is_power_of_two() {
@@ -238,32 +248,36 @@ impl Uploader {
         }
         state.log_problem = Some(problem);
         drop(state);
+
+        // Replicate when the archive fell behind, so that a later leader knows it too.
         let lag_ms = self.shared.own_report().lag_ms;
         if lag_ms > 0 && self.shared.record().behind_ms.is_none() {
             let since_ms = self.shared.handle.time().unix_ms.saturating_sub(lag_ms);
             // If recording the lag fails, it is retried after the next failed upload.
-            drop(self.shared.change_record(&self.shared.record(), |state| {
-                state.behind_ms = state.behind_ms.or(Some(since_ms))
+            drop(self.shared.change_record(&self.shared.record(), |record| {
+                record.behind_ms = record.behind_ms.or(Some(since_ms))
             }));
         }
     }
 
     fn change_role(&mut self, leads: bool, now_ms: u64) {
-        let inherited_ms = self
+        let inherited_lag_ms = self
             .shared
             .last_report()
             .map_or(0, |(_, report)| report.lag_ms);
         self.shared
             .state
             .lock()
-            .change_role(leads, now_ms.saturating_sub(inherited_ms));
+            .change_role(leads, now_ms.saturating_sub(inherited_lag_ms));
+
         if !leads {
-            self.hand_over();
+            self.upload_last_changes();
         }
+
         self.leads = leads;
         self.frontier = None;
-        self.round_ms = now_ms;
-        self.base_ms = now_ms;
+        self.next_round_ms = now_ms;
+        self.next_base_ms = now_ms;
     }
 
     /// Lists the timeline in the replicated backup record. Without one, lists the cluster's newest.
@@ -273,19 +287,21 @@ impl Uploader {
         writer: Writer,
         known: Option<Frontier>,
     ) -> Result<Option<Frontier>, Error> {
-        let name = match self.named {
-            Some(name) => Some(name).filter(|it| writer.wrote(*it)),
+        let name = match self.recorded {
+            Some(name) => Some(name).filter(|name| writer.wrote(*name)),
             None => archive
                 .timelines()?
                 .into_iter()
                 .rfind(|name| writer.wrote(*name)),
         };
+
         let is_encrypted = archive.keys.writing().is_some();
-        let Some(name) = name.filter(|it| it.is_encrypted == is_encrypted) else {
+        let Some(name) = name.filter(|name| name.is_encrypted == is_encrypted) else {
             return Ok(None);
         };
+
         let known = known
-            .filter(|it| it.timeline == name)
+            .filter(|frontier| frontier.timeline == name)
             .map(|frontier| frontier.end);
         Ok(Frontier::of(
             &Timeline::list_end(archive, name, known)?,
@@ -294,12 +310,13 @@ impl Uploader {
     }
 
     /// Finds the last archived index, so that this follower can release the segments before it.
-    fn follow(&mut self) -> Result<(), Error> {
+    fn follow_archive(&mut self) -> Result<(), Error> {
         let Some((writer, log)) = &self.source else {
             return Ok(());
         };
         let (known, (durable, _)) = (self.shared.state.lock().frontier, log.durable());
         let frontier = self.list_own(&self.shared.open()?, *writer, known)?;
+
         // Without a timeline, release all durable entries: a new timeline starts after them.
         let archived = frontier.map_or(durable.applied.index, |frontier| {
             LogIndex(frontier.end.position.index)
@@ -309,6 +326,7 @@ impl Uploader {
         Ok(())
     }
 
+    /// Runs one round on the leader: uploads logs, lists the archive if needed, and starts a base.
     fn lead(&mut self, signals: Signals, now_ms: u64) -> Result<(), Error> {
         self.shared.trusted_reader()?;
         let Some((writer, log)) = self.source.clone() else {
@@ -316,26 +334,29 @@ impl Uploader {
         };
         self.adopt_settings()?;
         let archive = self.shared.open()?;
-        let mut is_due = now_ms >= self.survey_ms || self.frontier.is_none();
+
+        let mut needs_survey = now_ms >= self.next_survey_ms || self.frontier.is_none();
         // A client waits for a listing that shows its writes, so the upload comes first.
         let is_healthy = self.shared.state.lock().log_problem.is_none();
-        if !is_due || signals.is_awaited && is_healthy && self.frontier.is_some() {
+        if !needs_survey || signals.is_awaited && is_healthy && self.frontier.is_some() {
             self.pass_barrier(&log)?;
             // Another leader may have uploaded the records that this one lacks.
-            is_due |= !self.upload(&archive, &log, false)?;
+            needs_survey |= !self.upload(&archive, &log, false)?;
             self.is_hurried = false;
         }
-        if is_due && !self.survey(&archive, &log, writer, now_ms)? {
+        if needs_survey && !self.survey(&archive, &log, writer, now_ms)? {
             return Ok(());
         }
+
         self.shared.state.lock().caught_up_ms = now_ms;
         if self.shared.record().behind_ms.is_some() {
             self.shared
                 .change_record(&self.shared.record(), |record| record.behind_ms = None)?;
         }
+
         // A leader that was paused may have started its timeline after its successor did. Its base
         // would then precede the successor's logs, so the base waits for the next listing.
-        if self.survey_ms == 0 {
+        if self.next_survey_ms == 0 {
             return Ok(());
         }
         self.start_base(archive, self.frontier, signals, now_ms)
@@ -350,18 +371,19 @@ impl Uploader {
         writer: Writer,
         now_ms: u64,
     ) -> Result<bool, Error> {
-        let named = self.shared.record().timeline;
-        let is_own = |name| Some(name) == named || writer.wrote(name) && Some(name) > named;
+        let recorded = self.shared.record().timeline;
+        let is_own = |name| Some(name) == recorded || writer.wrote(name) && Some(name) > recorded;
         let listed_ms = self.shared.unix_ms();
         let catalog = Catalog::read_ends(archive, Some(&is_own))?;
-        self.survey_ms = 0;
-        if !self.pass_barrier(log)? || self.shared.record().timeline != named {
+        self.next_survey_ms = 0;
+        if !self.pass_barrier(log)? || self.shared.record().timeline != recorded {
             return Ok(false);
         }
         // The clocks were corrected after the listing began. It may lack a log from the future.
         if listed_ms > self.shared.unix_ms() + CLOCK_TOLERANCE_MS {
             return Ok(false);
         }
+
         let survey = Survey {
             archive,
             catalog,
@@ -369,13 +391,13 @@ impl Uploader {
             writer,
         };
         if let (true, Some(own)) = (self.join(&survey)?, self.frontier) {
-            self.survey_ms = now_ms + self.shared.tuning.survey_ms;
-            let found = conflict(&survey.catalog, own.timeline);
+            self.next_survey_ms = now_ms + self.shared.tuning.survey_ms;
+            let new_conflict = conflict(&survey.catalog, own.timeline);
             let mut state = self.shared.state.lock();
-            if let Some(why) = found.as_ref().filter(|_| state.conflict.is_none()) {
+            if let Some(why) = new_conflict.as_ref().filter(|_| state.conflict.is_none()) {
                 tracing::error!(why, "another cluster has written to the backup archive");
             }
-            state.conflict = found;
+            state.conflict = new_conflict;
             state.checked_ms = Some(now_ms);
         }
         Ok(self.frontier.is_some())
@@ -386,9 +408,10 @@ impl Uploader {
         let unix_ms = self.shared.unix_ms();
         let passed = self.has_passed_barrier();
         let index = self.shared.await_durable(log)?;
+
         // A Raft snapshot from another leader may have replaced the revision log behind `log`.
         let current = self.shared.handle.reader().map(|reader| reader.log());
-        let has_passed = passed && current.is_some_and(|it| it.is_same(log));
+        let has_passed = passed && current.is_some_and(|current| current.is_same(log));
         if has_passed {
             self.covered = Some((index, unix_ms));
         }
@@ -412,7 +435,8 @@ impl Uploader {
         } else {
             tuning.heartbeat_ms
         };
-        let goal = log.durable().0.applied.index.0;
+        let durable_index = log.durable().0.applied.index.0;
+
         while let Some(mut frontier) = self.frontier {
             self.shared.check_running()?;
             let end = frontier.end;
@@ -422,9 +446,10 @@ impl Uploader {
             self.shared
                 .gate
                 .check(&self.shared.known_record()?, archive)?;
+
             // Stop once a newer timeline exists: more uploads would make the old one look active.
-            self.named = self.shared.record().timeline.or(self.named);
-            let is_current = self.named.is_none_or(|it| it == frontier.timeline);
+            self.recorded = self.shared.record().timeline.or(self.recorded);
+            let is_current = self.recorded.is_none_or(|it| it == frontier.timeline);
             // Writes lose their times in a misdated timeline, but that is better than losing them.
             let is_usable = is_current && (self.is_handing_over || !self.is_misdated(end));
             let Some(mut cut) =
@@ -432,6 +457,8 @@ impl Uploader {
             else {
                 return Ok(false);
             };
+
+            // A log that reaches the last barrier's index is complete up to that barrier's time.
             let to = &mut cut.log.to;
             if let Some((_, unix_ms)) = self.covered.filter(|(at, _)| *at <= to.position.index) {
                 to.unix_ms = to.unix_ms.max(unix_ms.min(now_ms));
@@ -447,7 +474,7 @@ impl Uploader {
             }
             self.place = Some(cut.next);
             self.publish(frontier);
-            if !cut.is_full || frontier.end.position.index >= goal {
+            if !cut.is_full || frontier.end.position.index >= durable_index {
                 break;
             }
         }
@@ -471,31 +498,34 @@ impl Uploader {
 
     /// Uploads what this member has applied, when it stops or is no longer the leader. There may be
     /// no other leader for a long time.
-    fn hand_over(&mut self) {
+    fn upload_last_changes(&mut self) {
         self.is_hurried = true;
         self.is_handing_over = true;
-        if let Err(error) = self.extend() {
+        if let Err(error) = self.extend_timeline() {
             tracing::warn!(%error, "failed to back up the last changes; the next leader will");
         }
         self.is_handing_over = false;
     }
 
     /// Uploads from a follower whose client is waiting, since the leader may take a full interval.
-    fn assist(&mut self, signals: Signals, now_ms: u64) -> Result<(), Error> {
+    fn upload_as_follower(&mut self, signals: Signals, now_ms: u64) -> Result<(), Error> {
         let Some((writer, log)) = self.source.clone() else {
             return Ok(());
         };
+
+        // The leader may append at any time, so the frontier is not kept.
         self.pass_barrier(&log)?;
-        let extended = self.extend();
+        let extended = self.extend_timeline();
         self.frontier = None;
         extended?;
         if !signals.is_awaited {
             return Ok(());
         }
+
         let archive = self.shared.open()?;
         let listed = self.list_own(&archive, writer, None)?;
         match listed {
-            Some(it) if relation(&log, it.end.position)? == Relation::Contains => {
+            Some(frontier) if relation(&log, frontier.end.position)? == Relation::Contains => {
                 self.shared.state.lock().listed = listed;
                 self.start_base(archive, listed, signals, now_ms)
             }
@@ -504,78 +534,17 @@ impl Uploader {
     }
 
     /// Appends to the cluster's timeline if possible. It starts no timeline, so needs no quorum.
-    fn extend(&mut self) -> Result<(), Error> {
+    fn extend_timeline(&mut self) -> Result<(), Error> {
         let Some((writer, log)) = self.source.clone() else {
             return Ok(());
         };
         let archive = self.shared.open()?;
         self.shared.await_durable(&log)?;
+
         if self.frontier.is_none() {
             self.frontier = self.list_own(&archive, writer, None)?;
             self.place = None;
         }
         self.upload(&archive, &log, true).map(drop)
-    }
-
-    /// Starts a base upload if one is due. A follower uploads a base only on a client's request.
-    fn start_base(
-        &mut self,
-        archive: Archive,
-        frontier: Option<Frontier>,
-        signals: Signals,
-        now_ms: u64,
-    ) -> Result<(), Error> {
-        let shared = Arc::clone(&self.shared);
-        let quota_bytes = (shared.quota)().unwrap_or(QUOTA_BYTES_DEFAULT);
-        let key = archive.keys.writing_id();
-        let unix_ms = shared.handle.time().unix_ms;
-        let is_due = |own: &Frontier| {
-            let is_outdated = own.is_base_outdated(unix_ms, quota_bytes, &shared.tuning);
-            (self.leads || signals.base_index > 0) && !own.has_base(key, signals.base_index)
-                || self.leads && is_outdated && now_ms >= self.refresh_ms
-        };
-        let Some(Frontier { timeline, .. }) = frontier.filter(is_due) else {
-            shared.state.lock().base_problem = None;
-            return Ok(());
-        };
-        if self.base.is_some() || now_ms < self.base_ms {
-            return Ok(());
-        }
-        let (done, result) = oneshot::channel();
-        spawn("backup-base", move || {
-            let uploaded = base::upload_base(&shared, &archive, timeline);
-            if let Ok(base) = &uploaded {
-                base::expire(&shared, &archive, timeline, base);
-            }
-            // The receiver is gone if the uploader has exited.
-            let _ = done.send(uploaded);
-        })?;
-        self.base = Some(result);
-        Ok(())
-    }
-
-    /// Collects the result of a finished base snapshot upload. Returns whether one succeeded.
-    fn collect_base(&mut self, now_ms: u64) -> bool {
-        let result = match self.base.as_mut().map(oneshot::Receiver::try_recv) {
-            None | Some(Err(TryRecvError::Empty)) => return false,
-            Some(result) => result.unwrap_or(Err(Error::Interrupted)),
-        };
-        self.base = None;
-        let mut state = self.shared.state.lock();
-        match &result {
-            Ok(Base { at, bytes, .. }) => {
-                tracing::info!(revision = at.revision, bytes, "uploaded a backup base");
-                state.base_problem = None;
-                self.refresh_ms = now_ms + self.shared.tuning.base_pause_ms;
-            }
-            Err(Error::Interrupted) => {}
-            Err(error) => {
-                tracing::warn!(%error, "failed to upload a backup base; will retry");
-                let problem = Problem::after(state.base_problem.as_ref(), error);
-                self.base_ms = now_ms + (1000 << problem.times.min(16)).min(BASE_RETRY_MS_MAX);
-                state.base_problem = Some(problem);
-            }
-        }
-        result.is_ok()
     }
 }
