@@ -18,6 +18,7 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let Some(membership) = membership.filter(|_| facts.observed.record.is_bootstrapped()) else {
         return Decision::Pass;
     };
+
     let recorded = membership.authorities.as_ref();
     match facts.quarantined() {
         Some(slot) => admit(facts, slot, recorded).map_or_else(Decision::Wait, Decision::Act),
@@ -30,6 +31,7 @@ fn checking(what: &str) -> Note {
     note(Reason::CheckingAccess, message)
 }
 
+/// Checks the users, the CAs and the keyspaces' certificates, and then ends the quarantine.
 fn admit(facts: &Facts, slot: Slot, recorded: Option<&AuthoritiesView>) -> Result<Step, Note> {
     match &facts.observed.auth {
         // A missing Secret must not block the repair of a quorum.
@@ -37,11 +39,13 @@ fn admit(facts: &Facts, slot: Slot, recorded: Option<&AuthoritiesView>) -> Resul
         AuthView::Differences(Seen::Known(changes)) if changes.is_empty() => {}
         AuthView::Differences(_) => return Err(checking("its users do not match spec.auth yet")),
     }
+
     match &facts.observed.encryption {
         Encryption::NotOffered => {}
         Encryption::Offered(Seen::Unknown(why)) => return Err(checking(why)),
         Encryption::Offered(Seen::Known(uses)) => check_authorities(facts, slot, uses, recorded)?,
     }
+
     match &facts.observed.strays {
         Seen::Unknown(why) => Err(checking(why)),
         Seen::Known(keyspaces) if keyspaces.is_empty() => Ok(Step::AdmitClients { slot }),
@@ -60,13 +64,17 @@ fn check_authorities(
 ) -> Result<(), Note> {
     let dropped = recorded.map_or(&[][..], |recorded| &recorded.dropped);
     let pod = facts.pod(slot);
+
     for (of, view) in uses.iter().filter(|_| !dropped.is_empty()) {
         let Some(managed) = &view.managed else {
             continue;
         };
+
         if managed.authorities().any(|digest| dropped.contains(digest)) {
-            return Err(revived(facts, *of, "no client is served"));
+            return Err(revived_ca(facts, *of, "no client is served"));
         }
+
+        // The Secret has no dropped CA, but the member may still use an earlier version of it.
         let member = managed.members.iter().find(|member| member.name == pod);
         let loaded = member.and_then(|member| member.report.as_ref());
         let uses_secret = !view.elsewhere.contains(&pod) && !view.in_the_clear.contains(&pod);
@@ -76,10 +84,11 @@ fn check_authorities(
             )));
         }
     }
+
     Ok(())
 }
 
-fn revived(facts: &Facts, of: Use, effect: &str) -> Note {
+fn revived_ca(facts: &Facts, of: Use, effect: &str) -> Note {
     let object = &facts.observed.object;
     let name = &object.name;
     let namespace = object.namespace.as_deref().unwrap_or_default();
@@ -99,25 +108,29 @@ fn record_authorities(facts: &Facts, recorded: Option<&AuthoritiesView>) -> Opti
         return None;
     };
     let recorded = recorded?;
+
     let mut managed = uses
         .iter()
         .filter_map(|(of, view)| Some((*of, view.managed.as_ref()?)));
-    let is_known = managed.clone().all(|(_, it)| it.current.is_some());
+    let all_have_ca = managed.clone().all(|(_, view)| view.current.is_some());
     let trusted = Vec::from_iter(
         managed
             .clone()
-            .flat_map(|(_, it)| it.authorities())
+            .flat_map(|(_, view)| view.authorities())
             .cloned(),
     );
-    if !is_known || recorded.trusted == trusted {
+    if !all_have_ca || recorded.trusted == trusted {
         return None;
     }
+
     // A dropped CA that is only added was asked for, as when a cluster returns to its pool.
-    let has_replaced = recorded.trusted.iter().any(|it| !trusted.contains(it));
+    let has_replaced = recorded.trusted.iter().any(|ca| !trusted.contains(ca));
     let is_revived = |digest: &String| has_replaced && recorded.dropped.contains(digest);
     Some(
-        match managed.find(|(_, it)| it.authorities().any(is_revived)) {
-            Some((of, _)) => Decision::Mention(revived(facts, of, "its certificates work again")),
+        match managed.find(|(_, view)| view.authorities().any(is_revived)) {
+            Some((of, _)) => {
+                Decision::Mention(revived_ca(facts, of, "its certificates work again"))
+            }
             None => Decision::Act(Step::TrustAuthorities { trusted }),
         },
     )

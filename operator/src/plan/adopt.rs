@@ -25,9 +25,12 @@ pub(super) fn begin(facts: &Facts, wanted: Option<ClusterUuid>) -> Result<Step, 
     if let Some(cluster_uuid) = found.find(|uuid| wanted.is_none_or(|wanted| wanted == *uuid)) {
         return Ok(Step::Latch(Latch::Adopting { cluster_uuid }));
     }
+
+    // Only running members can identify the cluster of a volume without annotations.
     if let (Some(_), Seen::Unknown(why)) = (facts.unstamped().next(), &facts.observed.membership) {
-        return start(facts, why);
+        return start_members(facts, why);
     }
+
     let name = &facts.observed.object.name;
     let message = format!(
         "spec.bootstrap.adopt is set, but no volume of the cluster was found. Bind its volumes to \
@@ -47,8 +50,10 @@ pub(super) fn finish(facts: &Facts, cluster_uuid: ClusterUuid) -> Result<Step, N
                 membership.cluster_uuid
             )));
         }
-        Seen::Unknown(why) => return start(facts, why),
+        Seen::Unknown(why) => return start_members(facts, why),
     };
+
+    // The member with the lowest ordinal is recorded as the first member.
     let first = membership
         .members
         .iter()
@@ -59,6 +64,7 @@ pub(super) fn finish(facts: &Facts, cluster_uuid: ClusterUuid) -> Result<Step, N
             "No member of that cluster has an address of this KvCluster.".to_owned(),
         ));
     };
+
     Ok(Step::Latch(Latch::Done {
         cluster_uuid,
         bootstrap: bootstrap(facts, slot, member),
@@ -83,11 +89,12 @@ pub(super) fn bootstrap(facts: &Facts, slot: Slot, member: MemberId) -> Bootstra
 }
 
 /// Starts a pod on each volume, so that the members can report which cluster they belong to.
-fn start(facts: &Facts, why: &str) -> Result<Step, Note> {
+fn start_members(facts: &Facts, why: &str) -> Result<Step, Note> {
     let waiting = |message: String| Err(note(Reason::Bootstrapping, message));
     let Seen::Known(slots) = &facts.observed.slots else {
         return waiting("The pods could not be read.".to_owned());
     };
+
     let ours = stamps(facts).filter(|(_, stamp)| Some(stamp.cluster_uuid) == facts.cluster());
     let all = ours
         .map(|(slot, _)| slot)
@@ -99,12 +106,14 @@ fn start(facts: &Facts, why: &str) -> Result<Step, Note> {
             was: slots.count,
         });
     }
+
     let is_empty = |slot: u32| facts.node(Slot(slot)) == Some(&NodeState::Unjoined);
     if (0..needed).all(is_empty) {
         let message = "The volumes are empty, so there is no cluster to adopt. Delete this KvCluster \
                        and its PVCs, and create it again without spec.bootstrap.adopt.";
         return Err(note(Reason::BootstrapLost, message));
     }
+
     waiting(format!(
         "Waiting for a quorum of the adopted members: {why}. The name, the namespace and the peer \
          TLS mode must be those of the earlier cluster."
@@ -119,6 +128,8 @@ pub(super) fn choice(facts: &Facts, theirs: Option<ClusterUuid>) -> String {
         Bootstrap::Restore(_) => ("restore", "restore the backup"),
         Bootstrap::New | Bootstrap::Adopt(_) => ("new", "start empty"),
     };
+
+    // A local cluster has no namespace, and its user edits a manifest file.
     let Some(namespace) = &object.namespace else {
         let adopt = theirs.map_or_else(String::new, |uuid| format!("clusterUUID: {uuid}"));
         return format!(
@@ -126,9 +137,10 @@ pub(super) fn choice(facts: &Facts, theirs: Option<ClusterUuid>) -> String {
              {{{adopt}}}}}. To {otherwise}, move the data elsewhere."
         );
     };
+
     let adopt = theirs.map_or_else(String::new, |uuid| format!("\"clusterUUID\":\"{uuid}\""));
     let volumes = facts.observed.volumes.known().into_iter().flatten();
-    let claims = Vec::from_iter(volumes.filter_map(|(_, it)| it.name.as_deref())).join(" ");
+    let claims = Vec::from_iter(volumes.filter_map(|(_, volume)| volume.name.as_deref())).join(" ");
     format!(
         "To adopt the data: kubectl -n {namespace} patch kvc {name} --type=merge -p \
          '{{\"spec\":{{\"bootstrap\":{{\"{replaced}\":null,\"adopt\":{{{adopt}}}}}}}}}'. To \

@@ -20,9 +20,11 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
         }
         AuthView::Differences(differences) => differences,
     };
+
     if !record.is_bootstrapped() || record.recovery.is_some() || facts.membership.is_none() {
         return Decision::Pass;
     }
+
     match differences {
         Seen::Known(changes) if changes.is_empty() => Decision::Pass,
         Seen::Known(changes) => Decision::Act(Step::DeclareAuth {

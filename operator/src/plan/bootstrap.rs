@@ -19,7 +19,7 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
         return Decision::Pass;
     }
     match restore::upkeep(facts) {
-        Decision::Pass => next(facts).map_or_else(Decision::Wait, Decision::Act),
+        Decision::Pass => next_step(facts).map_or_else(Decision::Wait, Decision::Act),
         decision => decision,
     }
 }
@@ -28,19 +28,25 @@ fn waiting(message: impl Into<String>) -> Note {
     note(Reason::Bootstrapping, message)
 }
 
-fn next(facts: &Facts) -> Result<Step, Note> {
+/// Returns the next step toward a bootstrapped cluster: record its identity, create the first
+/// volume, start the first pod, send the request, and verify the result.
+fn next_step(facts: &Facts) -> Result<Step, Note> {
     let record = &facts.observed.record;
     let Some(cluster_uuid) = record.cluster_uuid else {
         return begin(facts);
     };
+    // Only an adoption records a UUID without a bootstrap record.
     let Some(latch) = &record.bootstrap else {
         return adopt::finish(facts, cluster_uuid);
     };
-    let volume = volume(facts, cluster_uuid, latch)?;
+
+    // The volume precedes the pod, so that it has its ownership annotations before its first use.
+    let volume = first_volume(facts, cluster_uuid, latch)?;
     let volume = match volume {
         Ok(volume) => volume,
         Err(step) => return Ok(step),
     };
+
     let slots = match &facts.observed.slots {
         Seen::Known(slots) => slots,
         Seen::Unknown(why) => return Err(waiting(format!("The pods could not be read: {why}."))),
@@ -51,9 +57,10 @@ fn next(facts: &Facts) -> Result<Step, Note> {
             was: slots.count,
         });
     }
-    let node = node(facts, volume)?;
+
+    let node = first_node(facts, volume)?;
     match &node.state {
-        NodeState::Unjoined => instruct(facts, cluster_uuid, latch, volume, node),
+        NodeState::Unjoined => request_bootstrap(facts, cluster_uuid, latch, volume, node),
         NodeState::Joined { member, .. } if *member == latch.member => {
             verify(facts, cluster_uuid, latch)
         }
@@ -80,12 +87,14 @@ fn begin(facts: &Facts) -> Result<Step, Note> {
     if let Seen::Unknown(why) = &facts.observed.volumes {
         return Err(waiting(format!("The volumes could not be read: {why}.")));
     }
+
     if let Bootstrap::Adopt(wanted) = facts.desired.bootstrap {
         return adopt::begin(facts, wanted);
     }
     if let Some(cluster_uuid) = facts.own_lost_cluster() {
         return adopt::begin(facts, Some(cluster_uuid));
     }
+
     // A new cluster identity is permanent, and would keep the user from adopting this volume.
     if let Some((_, volume)) = facts.unstamped().find(|(slot, _)| **slot == FIRST) {
         let claim = facts.claim(FIRST, volume);
@@ -93,6 +102,7 @@ fn begin(facts: &Facts) -> Result<Step, Note> {
         let message = format!("{claim} already exists and may hold data. {choice}");
         return Err(note(Reason::AdoptionRequired, message));
     }
+
     let entropy = &facts.observed.entropy;
     let unused = unused_stamp(facts);
     Ok(Step::Latch(Latch::Identity {
@@ -125,7 +135,7 @@ fn unused_stamp<'a>(facts: &Facts<'a>) -> Option<&'a Stamp> {
 }
 
 /// Returns the first member's volume, or the next step toward creating it.
-fn volume<'a>(
+fn first_volume<'a>(
     facts: &Facts<'a>,
     cluster_uuid: ClusterUuid,
     latch: &BootstrapRecord,
@@ -134,20 +144,22 @@ fn volume<'a>(
     let volume = facts
         .volume(FIRST)
         .map_err(|why| waiting(format!("The volumes could not be read: {why}.")))?;
+
     let issued = latch.state == BootstrapState::Issued;
     let pod = facts.pod(FIRST);
     let is_wrong_class =
         |volume: &VolumeView| volume.never_provided && volume.other_class.is_some();
-    let has_set = facts
+    let has_stateful_set = facts
         .observed
         .slots
         .known()
-        .is_some_and(|it| it.count.is_some());
+        .is_some_and(|slots| slots.count.is_some());
+
     match volume {
         None if issued => Err(lost("its volume is missing")),
         None => Ok(Err(Step::EnsureVolume { stamp, adopt: None })),
         // Delete the StatefulSet first, or it would recreate the PVC with the wrong StorageClass.
-        Some(volume) if is_wrong_class(volume) && has_set => Ok(Err(Step::DeleteSlots)),
+        Some(volume) if is_wrong_class(volume) && has_stateful_set => Ok(Err(Step::DeleteSlots)),
         // A volume that was never provisioned holds no data.
         Some(volume)
             if is_wrong_class(volume)
@@ -179,7 +191,7 @@ fn volume<'a>(
 }
 
 /// Returns the state that the first member's node reports, once it runs on `volume`.
-fn node<'a>(facts: &Facts<'a>, volume: &VolumeView) -> Result<&'a NodeView, Note> {
+fn first_node<'a>(facts: &Facts<'a>, volume: &VolumeView) -> Result<&'a NodeView, Note> {
     let life = facts.life(FIRST);
     let pod = facts.pod(FIRST);
     let running = life.filter(|life| matches!(life.state, LifeState::Running));
@@ -189,6 +201,7 @@ fn node<'a>(facts: &Facts<'a>, volume: &VolumeView) -> Result<&'a NodeView, Note
     if life.volume.as_ref() != Some(&volume.uid) {
         return Err(waiting(format!("{pod} is not running on its volume yet.")));
     }
+
     match facts.observed.nodes.get(&FIRST) {
         Some(Seen::Known(node)) => Ok(node),
         Some(Seen::Unknown(why)) => Err(waiting(format!("{pod} is not responding: {why}."))),
@@ -197,7 +210,7 @@ fn node<'a>(facts: &Facts<'a>, volume: &VolumeView) -> Result<&'a NodeView, Note
 }
 
 /// Waits for any restore, records which volume gets the bootstrap request, and then sends it.
-fn instruct(
+fn request_bootstrap(
     facts: &Facts,
     cluster_uuid: ClusterUuid,
     latch: &BootstrapRecord,
@@ -208,16 +221,20 @@ fn instruct(
     if issued && latch.directory != node.directory {
         return Err(lost("its data directory was replaced"));
     }
+
+    // During a live switch, the node remains unjoined while it imports etcd's snapshot.
     if let Some(seeding) = switch::seeding(facts).filter(|_| issued) {
         return Err(seeding);
     }
+
     let restored = match restore::data(facts, latch, node)? {
         Data::Needs(step) => return Ok(step),
         Data::Restored(restored) => Some(restored),
         Data::Empty => None,
     };
+
     // A restore that reran after a restart may have reached a later revision than the recorded one.
-    let point = restored.map(|it| it.point.clone());
+    let point = restored.map(|progress| progress.point.clone());
     if !issued || latch.restored != point {
         return Ok(Step::Latch(Latch::Issued(BootstrapRecord {
             state: BootstrapState::Issued,
@@ -228,11 +245,12 @@ fn instruct(
             ..latch.clone()
         })));
     }
+
     Ok(Step::Bootstrap {
         slot: FIRST,
         cluster_uuid,
         member: latch.member,
-        restored: restored.map(|it| it.position.clone()),
+        restored: restored.map(|progress| progress.position.clone()),
     })
 }
 
@@ -251,6 +269,7 @@ fn verify(facts: &Facts, cluster_uuid: ClusterUuid, latch: &BootstrapRecord) -> 
             ),
         ));
     }
+
     Ok(Step::Latch(Latch::Done {
         cluster_uuid,
         bootstrap: BootstrapRecord {

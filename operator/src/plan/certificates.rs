@@ -9,10 +9,13 @@ use super::{Decision, Facts, Reason, Step, Verdict, note};
 use crate::certificates::{self, Encryption, Problem, next};
 use crate::observed::Seen;
 
+/// Returns the next step for the managed certificates, or else reports a problem with certificates.
+/// A problem with user-provided certificates blocks other rules only before bootstrap.
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     if !facts.may_start_pods() {
         return Decision::Pass;
     }
+
     let uses = match &facts.observed.encryption {
         Encryption::NotOffered => return Decision::Pass,
         Encryption::Offered(Seen::Known(uses)) => uses,
@@ -23,13 +26,15 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
             ));
         }
     };
-    let begun = facts.observed.record.is_bootstrapped();
+
+    let is_bootstrapped = facts.observed.record.is_bootstrapped();
     for (of, view) in uses {
         match view.managed.as_ref().map(next) {
             None | Some(certificates::Step::Wait { .. } | certificates::Step::Rest { .. }) => {}
             Some(step) => return Decision::Act(Step::Certify { of: *of, step }),
         }
     }
+
     let problem = uses
         .values()
         .find_map(|view| view.provided.as_ref()?.problem.as_ref());
@@ -40,8 +45,9 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
         };
         return Decision::Mention(note(reason, kept.text()));
     }
+
     match problem {
-        Some(problem) if !begun => {
+        Some(problem) if !is_bootstrapped => {
             Decision::Wait(note(Reason::CertificatesMissing, problem.text().to_owned()))
         }
         Some(_) | None => Decision::Pass,

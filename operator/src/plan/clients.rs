@@ -25,6 +25,7 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     else {
         return Decision::Pass;
     };
+
     let labeled = slots.lives.iter().filter(|(_, life)| life.has_labels);
     let mut due = labeled.filter_map(|(slot, life)| {
         let selected = should_be_selected(facts, *slot, life)?;
@@ -39,11 +40,13 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
 
 /// Returns whether the Services should select a pod, or `None` if it should stay as it is.
 fn should_be_selected(facts: &Facts, slot: Slot, life: &InstanceView) -> Option<bool> {
+    // Clients must not reach a member of another cluster.
     if let Some(NodeState::Joined { cluster_uuid, .. }) = facts.node(slot)
         && facts.cluster().is_some_and(|ours| ours != *cluster_uuid)
     {
         return Some(false);
     }
+
     // Only a known membership can show that a member was removed.
     facts.membership?;
     match facts.member_in(slot) {
@@ -77,6 +80,7 @@ pub(super) fn has_left_services(facts: &Facts, target: MemberId) -> (bool, Strin
     let Some(life) = life.filter(|life| life.has_labels && life.ready) else {
         return (true, "no Service sends it clients".to_owned());
     };
+
     let has_left = life
         .withdrawn
         .is_some_and(|since| facts.observed.now >= since.plus(LEAVE_S * 1000));

@@ -16,25 +16,35 @@ use crate::ids::{Slot, VolumeUid};
 use crate::observed::{LifeState, NodeState, Origin, Seen, VolumeView};
 use crate::record::Copies;
 
+/// Records copies when it first finds them. From then on, it keeps the members stopped until the
+/// user adopts the copies or the finding is outdated.
 pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     let Some(copies) = &facts.observed.record.copies else {
         let evidence = replaced_volumes(facts).or_else(|| fallen_revision(facts));
-        let step = evidence.map(|evidence| record(facts, evidence));
+        let step = evidence.map(|evidence| record_copies(facts, evidence));
         return step
             .or_else(|| mark_while_paused(facts))
             .map_or(Decision::Pass, Decision::Act);
     };
+
     if is_outdated(facts, copies) {
         return Decision::Act(Step::WriteCopies(None));
     }
+
+    // This rule precedes the rule `paused`, so it must check the field itself.
     if facts.desired.paused {
-        return Decision::Halt(held(facts, copies));
+        return Decision::Halt(adoption_required(facts, copies));
     }
+
     if facts.desired.asks_to_adopt(&copies.id).is_some() || copies.adoption.is_some() {
         return copy_adoption::decide(facts, copies, verdicts);
     }
+
     let step = must_stop(facts).then(|| stop_all(facts)).flatten();
-    step.map_or_else(|| Decision::Halt(held(facts, copies)), Decision::Act)
+    step.map_or_else(
+        || Decision::Halt(adoption_required(facts, copies)),
+        Decision::Act,
+    )
 }
 
 /// Marks a copy that has caught up, so that replacing the volumes one at a time stops nothing.
@@ -51,6 +61,7 @@ pub(super) fn volumes<'a>(facts: &Facts<'a>) -> Vec<(Slot, &'a VolumeView)> {
         (Some(_), None) => true,
         (None, _) => volume.origin == Origin::Copy,
     };
+
     let all = facts.observed.volumes.known().into_iter().flatten();
     all.filter(|(slot, volume)| (voters.is_empty() || voters.contains(slot)) && is_ours(volume))
         .map(|(slot, volume)| (*slot, volume))
@@ -63,11 +74,15 @@ fn replaced_volumes(facts: &Facts) -> Option<String> {
     if record.bootstrap.is_some() && !record.is_bootstrapped() {
         return None;
     }
+
     let volumes = volumes(facts);
-    let copies = volumes.iter().filter(|(_, it)| it.origin == Origin::Copy);
+    let copies = volumes
+        .iter()
+        .filter(|(_, volume)| volume.origin == Origin::Copy);
     let pods = Vec::from_iter(copies.map(|(slot, _)| facts.pod(*slot)));
     let originals = volumes.len() - pods.len();
     let voters = record.last_voters().count().max(volumes.len());
+
     // Without a record, the originals may be those of removed members.
     let are_voters_known = record.last_voters().next().is_some() || facts.membership.is_some();
     (!pods.is_empty() && (2 * originals <= voters || !are_voters_known)).then(|| {
@@ -84,6 +99,7 @@ fn fallen_revision(facts: &Facts) -> Option<String> {
     let membership = facts.observed.membership.known()?;
     let is_ours = facts.cluster() == Some(membership.cluster_uuid);
     let revision = membership.revision.filter(|_| is_ours)?;
+
     let floor = facts.observed.record.revision_floor?;
     (membership.epoch == floor.epoch && revision < floor.revision).then(|| {
         format!(
@@ -93,7 +109,7 @@ fn fallen_revision(facts: &Facts) -> Option<String> {
     })
 }
 
-fn record(facts: &Facts, evidence: String) -> Step {
+fn record_copies(facts: &Facts, evidence: String) -> Step {
     let volumes = volumes(facts).into_iter();
     Step::WriteCopies(Some(Copies {
         id: facts.fresh_operation_id(),
@@ -108,6 +124,7 @@ fn is_outdated(facts: &Facts, copies: &Copies) -> bool {
     let Seen::Known(volumes) = &facts.observed.volumes else {
         return false;
     };
+
     // Once the survivor may have started the new epoch, the other copies must never run again.
     let survivor = copies.adoption.as_ref().and_then(|it| it.survivor);
     let is_kept = |volume: &VolumeView| !(volume.deleting && copies.adoption.is_some());
@@ -116,6 +133,7 @@ fn is_outdated(facts: &Facts, copies: &Copies) -> bool {
     }) {
         return false;
     }
+
     let exists = |uid: &VolumeUid| {
         volumes
             .values()
@@ -144,6 +162,8 @@ pub(super) fn stop_all(facts: &Facts) -> Option<Step> {
             was: slots.count,
         });
     }
+
+    // Scaling does not stop a pod that no StatefulSet owns.
     let mut lives = slots.lives.iter();
     let (slot, life) = lives.find(|(_, life)| life.orphan && life.state != LifeState::Stopping)?;
     Some(Step::StopSlot {
@@ -154,22 +174,25 @@ pub(super) fn stop_all(facts: &Facts) -> Option<Step> {
 }
 
 /// Explains the copies. The command comes last, so that it can be copied.
-fn held(facts: &Facts, copies: &Copies) -> Note {
+fn adoption_required(facts: &Facts, copies: &Copies) -> Note {
     let mut message = format!(
         "{} They must serve no client until you adopt them, which raises the revision. Writes \
          that only the replaced volumes had are lost. To discard the copies, delete the cluster \
          and its volumes. ",
         copies.evidence,
     );
+
     let mut requests = facts.desired.once.iter();
     let mut warnings = facts.desired.warnings.iter();
     if facts.desired.paused {
         message += "The operator neither stops nor adopts them while spec.paused is true. ";
-    } else if requests.any(|it| it.annotation == ANNOTATION_ADOPT_COPIES) {
+    } else if requests.any(|request| request.annotation == ANNOTATION_ADOPT_COPIES) {
         message += "The present annotation has another ID. ";
-    } else if let Some(ignored) = warnings.find(|it| it.contains(ANNOTATION_ADOPT_COPIES)) {
+    } else if let Some(ignored) = warnings.find(|warning| warning.contains(ANNOTATION_ADOPT_COPIES))
+    {
         message += &format!("{ignored}. ");
     }
+
     message += &format!("To adopt them, {}", request(facts, &copies.id));
     note(Reason::AdoptionRequired, message)
 }

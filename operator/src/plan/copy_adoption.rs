@@ -24,20 +24,28 @@ use crate::observed::{
 };
 use crate::record::{Adoption, Copies};
 
+/// Returns the next step of the adoption, in the order that the module's comment lists.
 pub(super) fn decide(facts: &Facts, copies: &Copies, verdicts: &mut Vec<Verdict>) -> Decision {
     let Seen::Known(slots) = &facts.observed.slots else {
         return waiting("The pods could not be read.");
     };
+
     let request = facts.desired.asks_to_adopt(&copies.id);
     let from = request.and_then(|(_, from)| from);
     if let Some(slot) = from.filter(|slot| copies::volumes(facts).iter().all(|(at, _)| at != slot))
     {
         let why = format!("The request names ordinal {slot}, but none of the copies has it.");
-        return refuse(format!("{why} To correct it, {}", another(facts, copies)));
+        return refuse(format!(
+            "{why} To correct it, {}",
+            request_with_ordinal(facts, copies)
+        ));
     }
+
+    // A request with another token discards the recorded adoption, and starts over.
     let is_current =
         |adoption: &&Adoption| request.is_none_or(|(token, _)| token == adoption.token);
     let adoption = copies.adoption.as_ref().filter(is_current);
+
     // No process of an earlier epoch may run once the settings let members start. A changed spec
     // restarts the pods too, because it may be what the adoption needs.
     let is_old = |(slot, life): (&Slot, &InstanceView)| {
@@ -48,12 +56,17 @@ pub(super) fn decide(facts: &Facts, copies: &Copies, verdicts: &mut Vec<Verdict>
         let step = copies::stop_all(facts);
         return step.map_or_else(|| waiting("The pods are stopping."), Decision::Act);
     }
+
     let Some(adoption) = adoption else {
         return request.map_or(Decision::Pass, |request| begin(facts, copies, request));
     };
+
+    // A membership in the new epoch shows that the survivor has started it.
     if let Some(membership) = facts.membership.filter(|it| it.epoch == adoption.new_epoch) {
         return finish(facts, membership);
     }
+
+    // This rule halts the plan, so it must itself run the rules that get the pods started.
     for rule in [
         certificates::decide,
         objects::decide,
@@ -66,6 +79,7 @@ pub(super) fn decide(facts: &Facts, copies: &Copies, verdicts: &mut Vec<Verdict>
             _ => {}
         }
     }
+
     match adoption.survivor {
         Some(slot) => recover(facts, copies, adoption, slot),
         None => choose(facts, copies, adoption),
@@ -77,7 +91,7 @@ fn waiting(what: &str) -> Decision {
     Decision::Halt(note(Reason::Recovering, message))
 }
 
-fn write(copies: &Copies, adoption: Adoption) -> Decision {
+fn write_adoption(copies: &Copies, adoption: Adoption) -> Decision {
     Decision::Act(Step::WriteCopies(Some(Copies {
         adoption: Some(adoption),
         ..copies.clone()
@@ -93,7 +107,7 @@ fn begin(facts: &Facts, copies: &Copies, (token, from): (&str, Option<Slot>)) ->
         new_epoch: now_s.max(facts.observed.record.epoch_due() + 1),
         survivor: from,
     };
-    write(copies, adoption)
+    write_adoption(copies, adoption)
 }
 
 fn start_pods(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
@@ -122,12 +136,14 @@ fn fenced<'a>(facts: &Facts<'a>, slot: Slot) -> Option<(ClusterUuid, MemberId, &
     else {
         return None;
     };
+
+    // Without a recorded or requested UUID, any cluster is acceptable.
     let named = match facts.desired.bootstrap {
         Bootstrap::Adopt(named) => named,
         Bootstrap::New | Bootstrap::Restore(_) => None,
     };
     let wanted = facts.cluster().or(named);
-    (wanted.is_none_or(|it| it == cluster)).then_some((cluster, member, node))
+    (wanted.is_none_or(|uuid| uuid == cluster)).then_some((cluster, member, node))
 }
 
 /// Like [`fenced`], if the node can start the new epoch. An older version reports no log, and
@@ -139,6 +155,7 @@ fn candidate<'a>(facts: &Facts<'a>, slot: Slot) -> Option<(ClusterUuid, MemberId
 /// Chooses the volume with the most recent log, once all of them have reported theirs.
 fn choose(facts: &Facts, copies: &Copies, adoption: &Adoption) -> Decision {
     let slots = Vec::from_iter(copies::volumes(facts).into_iter().map(|(slot, _)| slot));
+
     // A fenced node reports no log while it still reads it, so it may be the most recent.
     let is_awaited = |slot: &&Slot| match facts.node(**slot) {
         Some(NodeState::Unjoined | NodeState::Removed { .. }) => false,
@@ -147,6 +164,7 @@ fn choose(facts: &Facts, copies: &Copies, adoption: &Adoption) -> Decision {
     if let Some(slot) = slots.iter().find(is_awaited) {
         return awaiting(facts, copies, *slot);
     }
+
     let found = slots.iter().filter_map(|slot| {
         let (cluster, _, node) = candidate(facts, *slot)?;
         Some((*slot, cluster, node))
@@ -154,8 +172,9 @@ fn choose(facts: &Facts, copies: &Copies, adoption: &Adoption) -> Decision {
     let clusters = BTreeSet::from_iter(found.clone().map(|(_, cluster, _)| cluster));
     if clusters.len() > 1 {
         let why = "The copies belong to different clusters. To choose one";
-        return refuse(format!("{why}, {}", another(facts, copies)));
+        return refuse(format!("{why}, {}", request_with_ordinal(facts, copies)));
     }
+
     // The lowest pod ordinal wins a tie.
     let best = found.max_by_key(|(slot, _, node)| (node.epoch, node.log, std::cmp::Reverse(*slot)));
     let Some((slot, ..)) = best else {
@@ -163,11 +182,12 @@ fn choose(facts: &Facts, copies: &Copies, adoption: &Adoption) -> Decision {
                    its archive.";
         return refuse(why.to_owned());
     };
+
     let adoption = Adoption {
         survivor: Some(slot),
         ..adoption.clone()
     };
-    write(copies, adoption)
+    write_adoption(copies, adoption)
 }
 
 fn awaiting(facts: &Facts, copies: &Copies, slot: Slot) -> Decision {
@@ -175,7 +195,7 @@ fn awaiting(facts: &Facts, copies: &Copies, slot: Slot) -> Decision {
         "Waiting for {} to report an intact log of a voter, which needs spec.version 0.3.0 or \
          later. To start from a member of your choice instead, {}",
         facts.pod(slot),
-        another(facts, copies)
+        request_with_ordinal(facts, copies)
     ))
 }
 
@@ -183,10 +203,11 @@ fn refuse(message: String) -> Decision {
     Decision::Halt(note(Reason::RecoveryRefused, message))
 }
 
-fn another(facts: &Facts, copies: &Copies) -> String {
+fn request_with_ordinal(facts: &Facts, copies: &Copies) -> String {
     copies::request(facts, &format!("{},from=ORDINAL", copies.id))
 }
 
+/// Tells the survivor to start the new epoch, or waits for it.
 fn recover(facts: &Facts, copies: &Copies, adoption: &Adoption, slot: Slot) -> Decision {
     if let Some((cluster_uuid, ..)) = candidate(facts, slot) {
         return Decision::Act(Step::Recover {
@@ -196,6 +217,7 @@ fn recover(facts: &Facts, copies: &Copies, adoption: &Adoption, slot: Slot) -> D
             is_copy: true,
         });
     }
+
     match facts.node(slot) {
         Some(NodeState::Joined { .. }) => {
             waiting(&format!("{} starts the cluster.", facts.pod(slot)))
@@ -211,21 +233,27 @@ fn finish(facts: &Facts, membership: &MembershipView) -> Decision {
         return refuse("The copies are from a KvCluster with another name or namespace.".into());
     };
     let cluster_uuid = membership.cluster_uuid;
+
+    // The latch clears the finding, so a volume that was still a copy then could be detected again.
     let volumes = facts.observed.volumes.known().into_iter().flatten();
     let mut unmarked = volumes.filter(|(_, volume)| volume.origin == Origin::Copy);
-    let step = unmarked.find_map(|(at, volume)| {
-        let written = volume.stamp.as_ref();
-        let written = written.filter(|stamp| stamp.cluster_uuid == cluster_uuid);
-        let reported = fenced(facts, *at).filter(|(cluster, ..)| *cluster == cluster_uuid);
-        let owner = (*at == slot).then_some(member);
+    let step = unmarked.find_map(|(volume_slot, volume)| {
+        let old_stamp = volume.stamp.as_ref();
+        let old_stamp = old_stamp.filter(|stamp| stamp.cluster_uuid == cluster_uuid);
+        let reported = fenced(facts, *volume_slot).filter(|(cluster, ..)| *cluster == cluster_uuid);
+
+        // A node's own report takes precedence over the annotations that were copied.
+        let owner = (*volume_slot == slot).then_some(member);
         let owner = owner.or(reported.map(|(_, member, _)| member));
-        let owner = owner.or(written.map(|stamp| stamp.member))?;
-        let incarnation = written.map_or(1, |stamp: &Stamp| stamp.incarnation);
+        let owner = owner.or(old_stamp.map(|stamp| stamp.member))?;
+
+        let incarnation = old_stamp.map_or(1, |stamp: &Stamp| stamp.incarnation);
         Some(Step::EnsureVolume {
-            stamp: facts.stamp(cluster_uuid, *at, owner, incarnation),
+            stamp: facts.stamp(cluster_uuid, *volume_slot, owner, incarnation),
             adopt: Some(volume.uid.clone()),
         })
     });
+
     Decision::Act(step.unwrap_or_else(|| {
         Step::Latch(Latch::CopiesAdopted {
             cluster_uuid,

@@ -15,20 +15,22 @@ pub(super) fn hold(facts: &Facts, step: &Step) -> Option<Note> {
         Step::DeleteVolume { slot, .. } => *slot,
         _ => return None,
     };
+
     // A volume that is gone or is going has no copy to protect.
     if facts
         .volume(slot)
-        .is_ok_and(|found| found.is_none_or(|it| it.deleting))
+        .is_ok_and(|found| found.is_none_or(|volume| volume.deleting))
     {
         return None;
     }
+
     // A stale member reports damage only if its history differs from that of a quorum.
-    let state = facts
+    let node = facts
         .observed
         .nodes
         .get(&slot)
         .and_then(|node| node.known());
-    let is_stale = state.is_some_and(|node| {
+    let is_stale = node.is_some_and(|node| {
         matches!(
             node.state,
             NodeState::Refusing {
@@ -37,6 +39,8 @@ pub(super) fn hold(facts: &Facts, step: &Step) -> Option<Note> {
             }
         )
     });
+
+    // If no relevant member reports damage, `report` returns `None` and the step may run.
     let message = format!(
         "The data of {} is kept, because it may have the only intact copy of a record. {}",
         facts.pod(slot),

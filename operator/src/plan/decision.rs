@@ -16,7 +16,7 @@ pub(super) enum Decision {
     Wait(Note),
     /// Reports a note and stops planning, so that no later rule acts.
     Halt(Note),
-    /// Reports foreign data. Of the later rules, only the restart of exited processes may act.
+    /// Reports foreign data. Of the later rules, only `clients` and `restart` may act.
     Conflict(Note),
 }
 

@@ -19,7 +19,7 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     if !facts.observed.object.deleting {
         return Decision::Pass;
     }
-    match next(facts) {
+    match next_step(facts) {
         Ok(step) => Decision::Act(step),
         Err(note) => Decision::Halt(note),
     }
@@ -28,16 +28,16 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
 /// Keeps the finalizer only while a deletion would have work to do. It makes the deletion depend on
 /// the operator, which the deletion of their common namespace stops first.
 pub(super) fn finalizer(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
-    let Some(has_it) = facts.observed.object.finalizer else {
+    let Some(has_finalizer) = facts.observed.object.finalizer else {
         return Decision::Pass;
     };
 
     let desired = facts.desired;
     let is_needed = desired.when_deleted == VolumePolicy::Delete
         || desired.is_in_pool
-        || may_orphan_pods(facts).unwrap_or(has_it);
+        || may_orphan_pods(facts).unwrap_or(has_finalizer);
 
-    match is_needed == has_it {
+    match is_needed == has_finalizer {
         true => Decision::Pass,
         false => Decision::Act(Step::SetFinalizer { is_needed }),
     }
@@ -53,9 +53,11 @@ fn may_orphan_pods(facts: &Facts) -> Option<bool> {
     Some(is_expanding || slots.other_class || slots.lives.values().any(|life| life.orphan))
 }
 
-fn next(facts: &Facts) -> Result<Step, Note> {
+/// Returns the next step of the deletion. The volumes are handled only after every pod has stopped.
+fn next_step(facts: &Facts) -> Result<Step, Note> {
     let waiting = |message: String| note(Reason::Deleting, message);
     let object = &facts.observed.object;
+
     if object.orphans && object.finalizer == Some(true) {
         return Ok(Step::DropFinalizer);
     }
@@ -64,10 +66,12 @@ fn next(facts: &Facts) -> Result<Step, Note> {
             "The KvCluster is being deleted, and its members keep running.".to_owned(),
         ));
     }
+
     let slots = match &facts.observed.slots {
         Seen::Known(slots) => slots,
         Seen::Unknown(why) => return Err(waiting(format!("The pods could not be read: {why}."))),
     };
+
     // Keyspaces block the deletion only while members exist. Foreground deletion removes those.
     let has_members = slots.count.is_some() || !slots.lives.is_empty();
     let when_deleted = match check_keyspaces(&object.keyspaces) {
@@ -76,9 +80,11 @@ fn next(facts: &Facts) -> Result<Step, Note> {
         Err(_) => VolumePolicy::Retain,
         Ok(()) => facts.desired.when_deleted,
     };
+
     if slots.count.is_some() {
         return Ok(Step::DeleteSlots);
     }
+
     // Stop orphaned pods directly. They remain if the StatefulSet was about to be recreated.
     let orphans = slots.lives.iter().filter(|(_, life)| life.orphan);
     let mut running = orphans.filter(|(_, life)| life.state != LifeState::Stopping);
@@ -89,9 +95,11 @@ fn next(facts: &Facts) -> Result<Step, Note> {
             asking: None,
         });
     }
+
     if let Some(slot) = slots.lives.keys().find(|slot| facts.is_occupied(**slot)) {
         return Err(waiting(format!("{} is stopping.", facts.pod(*slot))));
     }
+
     release_volumes(facts, when_deleted)
 }
 
@@ -104,6 +112,7 @@ fn release_volumes(facts: &Facts, when_deleted: VolumePolicy) -> Result<Step, No
             return Err(waiting(format!("The volumes could not be read: {why}.")));
         }
     };
+
     for (slot, volume) in volumes {
         let owner = &facts.observed.object.uid;
         if !volume
@@ -113,6 +122,7 @@ fn release_volumes(facts: &Facts, when_deleted: VolumePolicy) -> Result<Step, No
         {
             continue;
         }
+
         let slot = *slot;
         let uid = volume.uid.clone();
         match when_deleted {
@@ -133,6 +143,7 @@ fn release_volumes(facts: &Facts, when_deleted: VolumePolicy) -> Result<Step, No
             VolumePolicy::Retain => {}
         }
     }
+
     if facts.observed.object.finalizer == Some(true) {
         return Ok(Step::DropFinalizer);
     }

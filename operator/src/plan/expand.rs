@@ -20,17 +20,17 @@ use crate::record::{ExpandVolumes, Operation, OperationKind};
 
 /// How long to wait for an online file system resize before restarting the pod, in milliseconds.
 /// Most platforms need no restart.
-const GROWS_IN_USE_MS: i64 = 120_000;
+const ONLINE_RESIZE_MS: i64 = 120_000;
 
 /// A volume whose requested size and capacity are both known, in bytes.
-struct Sized<'a> {
+struct SizedVolume<'a> {
     slot: Slot,
     volume: &'a VolumeView,
     requested: u64,
     capacity: u64,
 }
 
-impl Sized<'_> {
+impl SizedVolume<'_> {
     fn is_done(&self, wanted: u64) -> bool {
         self.requested >= wanted && self.capacity >= wanted
     }
@@ -42,23 +42,25 @@ impl Sized<'_> {
 }
 
 /// Returns the volumes of the StatefulSet's pods, in ordinal order.
-fn sized<'a>(facts: &Facts<'a>) -> Vec<Sized<'a>> {
+fn sized_volumes<'a>(facts: &Facts<'a>) -> Vec<SizedVolume<'a>> {
     let (Seen::Known(volumes), Seen::Known(slots)) =
         (&facts.observed.volumes, &facts.observed.slots)
     else {
         return Vec::new();
     };
+
     let ours = |volume: &VolumeView| {
         let stamp = volume.stamp.as_ref();
         // Skip a volume of the wrong StorageClass, because its replacement gets the new size.
         let stays = !volume.deleting && volume.other_class.is_none();
         stamp.is_some_and(|stamp| Some(stamp.cluster_uuid) == facts.cluster()) && stays
     };
+
     let found = volumes.range(..Slot(slots.count.unwrap_or(0)));
     let found = found.filter(|(_, volume)| ours(volume));
     found
         .filter_map(|(slot, volume)| {
-            Some(Sized {
+            Some(SizedVolume {
                 slot: *slot,
                 volume,
                 requested: volume.requested_bytes?,
@@ -69,10 +71,10 @@ fn sized<'a>(facts: &Facts<'a>) -> Vec<Sized<'a>> {
 }
 
 /// Returns the obstacle that keeps the volumes from reaching the desired size, if there is one.
-fn obstacle(facts: &Facts, volumes: &[Sized]) -> Option<Note> {
+fn obstacle(facts: &Facts, volumes: &[SizedVolume]) -> Option<Note> {
     let wanted = facts.desired.storage_bytes;
     let size = show_bytes(wanted);
-    let floor = volumes.iter().map(Sized::floor).min()?;
+    let floor = volumes.iter().map(SizedVolume::floor).min()?;
     if floor > wanted {
         let floor = show_bytes(floor);
         let message = format!(
@@ -81,6 +83,7 @@ fn obstacle(facts: &Facts, volumes: &[Sized]) -> Option<Note> {
         );
         return Some(note(Reason::ShrinkRefused, message));
     }
+
     volumes
         .iter()
         .filter(|volume| !volume.is_done(wanted))
@@ -88,17 +91,18 @@ fn obstacle(facts: &Facts, volumes: &[Sized]) -> Option<Note> {
 }
 
 /// Returns why a volume cannot reach the desired size, or `None` if it only needs time.
-fn stuck(facts: &Facts, volume: &Sized, wanted: u64) -> Option<Note> {
+fn stuck(facts: &Facts, volume: &SizedVolume, wanted: u64) -> Option<Note> {
     let slot = volume.slot;
     let size = show_bytes(wanted);
     let pod = facts.pod(slot);
-    let has = show_bytes(volume.capacity);
+    let capacity = show_bytes(volume.capacity);
+
     match &volume.volume.growth {
         Growth::Refused(why) if volume.requested < wanted => Some(note(
             Reason::NotExpandable,
             format!(
-                "The volume of {pod} cannot grow from {has} to {size}, because {why}. Allow \
-                 expansion in the StorageClass, or set spec.storage.size back to {has}."
+                "The volume of {pod} cannot grow from {capacity} to {size}, because {why}. Allow \
+                 expansion in the StorageClass, or set spec.storage.size back to {capacity}."
             ),
         )),
         Growth::Unknown(why) if volume.requested < wanted => Some(note(
@@ -111,8 +115,8 @@ fn stuck(facts: &Facts, volume: &Sized, wanted: u64) -> Option<Note> {
         Growth::Failed(why) if volume.requested == wanted => Some(note(
             Reason::ResizeFailed,
             format!(
-                "The volume of {pod} did not grow from {has} to {size}: {why}. Resolve the \
-                 cause, or set spec.storage.size to an available size of {has} or more."
+                "The volume of {pod} did not grow from {capacity} to {size}: {why}. Resolve the \
+                 cause, or set spec.storage.size to an available size of {capacity} or more."
             ),
         )),
         Growth::Unmounted { since } if remount_had_no_effect(facts, slot, *since) => Some(note(
@@ -136,24 +140,25 @@ fn has_mounted(life: &InstanceView, since: UnixMs) -> bool {
 fn remount_had_no_effect(facts: &Facts, slot: Slot, since: UnixMs) -> bool {
     let mounted = facts.life(slot).filter(|life| has_mounted(life, since));
     let began = mounted.and_then(|life| life.began);
-    began.is_some_and(|began| facts.observed.now >= began.plus(GROWS_IN_USE_MS))
+    began.is_some_and(|began| facts.observed.now >= began.plus(ONLINE_RESIZE_MS))
 }
 
 /// Returns whether the StatefulSet's PVC template has a different size than the spec.
 fn template_is_due(facts: &Facts) -> bool {
     let slots = facts.observed.slots.known();
-    let named = slots.and_then(|slots| slots.volume_bytes);
+    let template_bytes = slots.and_then(|slots| slots.volume_bytes);
     // The new StatefulSet would get the pod template of the spec.
-    named.is_some_and(|bytes| bytes != facts.desired.storage_bytes)
+    template_bytes.is_some_and(|bytes| bytes != facts.desired.storage_bytes)
         && !limits::holds_template(facts)
 }
 
 /// Returns why the expansion can only wait for the storage, which may take any time.
-fn wait_for_storage(facts: &Facts, volumes: &[Sized]) -> Option<Note> {
+fn wait_for_storage(facts: &Facts, volumes: &[SizedVolume]) -> Option<Note> {
     let wanted = facts.desired.storage_bytes;
     if next_to_remount(facts, volumes).is_some() {
         return None;
     }
+
     let volume = volumes.iter().find(|volume| !volume.is_done(wanted))?;
     let pod = facts.pod(volume.slot);
     let size = show_bytes(wanted);
@@ -165,7 +170,7 @@ fn wait_for_storage(facts: &Facts, volumes: &[Sized]) -> Option<Note> {
 }
 
 /// Returns a volume that has grown but whose file system has not, and since when that is so.
-fn next_to_remount(facts: &Facts, volumes: &[Sized]) -> Option<(Slot, UnixMs)> {
+fn next_to_remount(facts: &Facts, volumes: &[SizedVolume]) -> Option<(Slot, UnixMs)> {
     let wanted = facts.desired.storage_bytes;
     let mut due = volumes.iter().filter(|volume| !volume.is_done(wanted));
     due.find_map(|volume| match volume.volume.growth {
@@ -181,18 +186,22 @@ pub(super) fn ask(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     if !facts.observed.record.is_bootstrapped() && restore::pending(facts).is_none() {
         return Decision::Pass;
     }
-    let volumes = sized(facts);
+
+    let volumes = sized_volumes(facts);
     if obstacle(facts, &volumes).is_some() {
         return Decision::Pass;
     }
+
+    // A request is also lowered, if an earlier and larger size was never reached.
     let wanted = facts.desired.storage_bytes;
-    let is_due = |volume: &&Sized| !volume.is_done(wanted) && volume.requested != wanted;
-    let small = volumes.iter().find(is_due);
-    let step = small.map(|volume| Step::ResizeVolume {
+    let is_due = |volume: &&SizedVolume| !volume.is_done(wanted) && volume.requested != wanted;
+    let too_small = volumes.iter().find(is_due);
+    let step = too_small.map(|volume| Step::ResizeVolume {
         slot: volume.slot,
         uid: volume.volume.uid.clone(),
         bytes: wanted,
     });
+
     let step = step.or_else(|| {
         volumes
             .iter()
@@ -203,13 +212,13 @@ pub(super) fn ask(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
 
 /// Recreates a crash-looping pod whose file system has not grown yet. The pod is not serving, so
 /// this costs no availability.
-fn remount_crashed(facts: &Facts, volume: &Sized) -> Option<Step> {
+fn remount_crashed(facts: &Facts, volume: &SizedVolume) -> Option<Step> {
     let Growth::Unmounted { since } = volume.volume.growth else {
         return None;
     };
     let life = facts.life(volume.slot)?;
     let is_broken = matches!(life.state, LifeState::CrashLooping { .. });
-    let late = facts.observed.now >= since.plus(GROWS_IN_USE_MS);
+    let late = facts.observed.now >= since.plus(ONLINE_RESIZE_MS);
     (is_broken && late && !has_mounted(life, since)).then(|| Step::StopSlot {
         slot: volume.slot,
         uid: life.uid.clone(),
@@ -219,20 +228,24 @@ fn remount_crashed(facts: &Facts, volume: &Sized) -> Option<Step> {
 
 /// Starts an expansion if a volume is too small or the PVC template has a different size.
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
-    let free = facts.observed.record.is_bootstrapped() && facts.operation().is_none();
+    let is_free = facts.observed.record.is_bootstrapped() && facts.operation().is_none();
     let count = facts.observed.slots.known().and_then(|slots| slots.count);
-    let (true, Some(count), Some(_)) = (free, count, facts.membership) else {
+    let (true, Some(count), Some(_)) = (is_free, count, facts.membership) else {
         return Decision::Pass;
     };
-    let volumes = sized(facts);
+
+    // An operation blocks others, so none starts while it could only wait for the storage.
+    let volumes = sized_volumes(facts);
     if let Some(note) = obstacle(facts, &volumes).or_else(|| wait_for_storage(facts, &volumes)) {
         return Decision::Mention(note);
     }
+
     let wanted = facts.desired.storage_bytes;
     let due = volumes.iter().any(|volume| !volume.is_done(wanted));
     if !due && !template_is_due(facts) {
         return Decision::Pass;
     }
+
     Decision::Act(Step::WriteIntent(Operation {
         id: facts.fresh_operation_id(),
         started_at: facts.observed.now,
@@ -247,6 +260,8 @@ fn waiting(message: String) -> Decision {
     Decision::Wait(note(Reason::Resizing, message))
 }
 
+/// Continues an expansion: remounts the volumes that need it, and then recreates the StatefulSet.
+/// The PVCs themselves are resized by [`ask`].
 pub(super) fn resume(
     facts: &Facts,
     operation: &Operation,
@@ -257,34 +272,42 @@ pub(super) fn resume(
         Seen::Known(slots) => slots,
         Seen::Unknown(why) => return waiting(format!("The pods could not be read: {why}.")),
     };
+
     // Recreate the StatefulSet first, because deleted pods are not replaced without it.
     let Some(count) = slots.count else {
         let count = expand.slots.max(facts.bound().unwrap_or(0));
         return Decision::Act(Step::SetSlots { count, was: None });
     };
-    let volumes = sized(facts);
+
+    let volumes = sized_volumes(facts);
     // An expansion changes no membership, so aborting is safe. A replacement has priority, and a
     // slow or impossible expansion must not block other work. The expansion restarts automatically.
     let delay = obstacle(facts, &volumes).or_else(|| wait_for_storage(facts, &volumes));
     if replace::is_due(facts) || delay.is_some() {
         return end(operation, Outcome::Aborted);
     }
-    let now = ExpandVolumes {
+
+    // The record must be current, because it provides the replica count once the StatefulSet is
+    // deleted.
+    let current = ExpandVolumes {
         bytes: facts.desired.storage_bytes,
         slots: count,
     };
-    if now != expand {
+    if current != expand {
         return Decision::Act(Step::WriteIntent(Operation {
-            kind: OperationKind::ExpandVolumes(now),
+            kind: OperationKind::ExpandVolumes(current),
             ..operation.clone()
         }));
     }
+
     if let Some((slot, since)) = next_to_remount(facts, &volumes) {
         return remount(facts, slot, since, verdicts);
     }
+
     if template_is_due(facts) {
         return Decision::Act(Step::OrphanSlots);
     }
+
     let lives = slots.lives.range(..Slot(count));
     let mut orphans = lives.filter(|(_, life)| life.orphan);
     if let Some((_, life)) = orphans.next() {
@@ -293,6 +316,7 @@ pub(super) fn resume(
             life.label
         ));
     }
+
     end(operation, Outcome::Done)
 }
 
@@ -301,21 +325,24 @@ pub(super) fn resume(
 fn remount(facts: &Facts, slot: Slot, since: UnixMs, verdicts: &mut Vec<Verdict>) -> Decision {
     let pod = facts.pod(slot);
     let hint = format!("The file system on the volume of {pod} grows when it is next mounted.");
-    let late = facts.observed.now >= since.plus(GROWS_IN_USE_MS);
+
+    let late = facts.observed.now >= since.plus(ONLINE_RESIZE_MS);
     let life = facts
         .life(slot)
         .filter(|life| life.state == LifeState::Running);
     // Restarting a pod that has already remounted the volume would not help, and might fail.
-    let older = life.filter(|life| !has_mounted(life, since));
-    let (true, Some(life)) = (late, older) else {
+    let not_remounted = life.filter(|life| !has_mounted(life, since));
+    let (true, Some(life)) = (late, not_remounted) else {
         return waiting(hint);
     };
+
     let member = facts.member_in(slot).filter(|id| facts.voters.contains(id));
     if let Some(id) = member
         && let Err(refusal) = pass(STOP, facts, id, verdicts)
     {
         return Decision::Wait(note(refusal.reason, format!("{hint} {}", refusal.message)));
     }
+
     // With one or two voters, any stop loses the quorum, so skip the `CanStop` check.
     let asking = member.filter(|_| facts.voters.len() > 2);
     Decision::Act(Step::StopSlot {

@@ -50,10 +50,12 @@ impl<'a> Facts<'a> {
             learners: BTreeSet::new(),
             healthy: BTreeSet::new(),
         };
-        match trusted(observed) {
+
+        match trusted_membership(observed) {
             Ok(membership) => facts.membership = Some(membership),
             Err(problem) => facts.membership_problem = problem,
         }
+
         for (id, member) in facts
             .membership
             .iter()
@@ -63,14 +65,16 @@ impl<'a> Facts<'a> {
                 Role::Voter => facts.voters.insert(*id),
                 Role::Learner => facts.learners.insert(*id),
             };
-            let answers = member.slot.is_some_and(|slot| facts.is_joined(slot, *id));
+
+            // A voter is healthy only if both its own report and the leader's view of it are good.
+            let responds = member.slot.is_some_and(|slot| facts.is_joined(slot, *id));
             let node = member
                 .slot
                 .and_then(|slot| observed.nodes.get(&slot)?.known());
-            let works =
+            let serves =
                 node.is_some_and(|node| node.not_serving.is_none() && !node.is_disk_stalled);
-            let is_current = member.caught_up && member.in_contact && works;
-            if member.role == Role::Voter && answers && is_current {
+            let is_current = member.caught_up && member.in_contact && serves;
+            if member.role == Role::Voter && responds && is_current {
                 facts.healthy.insert(*id);
             }
         }
@@ -249,7 +253,7 @@ impl<'a> Facts<'a> {
 
     /// Returns the number of voters whose pod ordinal is below `spec.replicas`.
     pub fn voters_in_range(&self) -> u32 {
-        let wanted = |slot: &Slot| slot.0 < self.desired.replicas;
+        let is_in_range = |slot: &Slot| slot.0 < self.desired.replicas;
         let members = self
             .membership
             .iter()
@@ -257,19 +261,25 @@ impl<'a> Facts<'a> {
         let voters = members.filter(|member| member.role == Role::Voter);
         let count = voters
             .filter_map(|member| member.slot)
-            .filter(wanted)
+            .filter(is_in_range)
             .count();
         u32::try_from(count).unwrap_or(u32::MAX)
     }
 
-    pub fn stamp(&self, cluster: ClusterUuid, slot: Slot, member: MemberId, life: u64) -> Stamp {
+    pub fn stamp(
+        &self,
+        cluster: ClusterUuid,
+        slot: Slot,
+        member: MemberId,
+        incarnation: u64,
+    ) -> Stamp {
         let owner_uid = self.observed.object.uid.clone();
         Stamp {
             cluster_uuid: cluster,
             owner_uid,
             slot,
             member,
-            incarnation: life,
+            incarnation,
         }
     }
 
@@ -283,9 +293,11 @@ impl<'a> Facts<'a> {
         let stamped = stamp
             .filter(|stamp| stamp.slot == slot)
             .map_or(0, |stamp| stamp.incarnation);
-        let record = self.observed.record.last_members.get(&slot);
+
+        // The volume may be lost, so the last published status counts as well.
+        let published = self.observed.record.last_members.get(&slot);
         stamped
-            .max(record.map_or(0, |last| last.incarnation))
+            .max(published.map_or(0, |last| last.incarnation))
             .saturating_add(1)
     }
 
@@ -295,11 +307,12 @@ impl<'a> Facts<'a> {
 }
 
 /// Returns the membership, unless it is unknown, foreign, or older than one already seen (H16).
-fn trusted(observed: &Observed) -> Result<&MembershipView, String> {
+fn trusted_membership(observed: &Observed) -> Result<&MembershipView, String> {
     let membership = match &observed.membership {
         Seen::Known(membership) => membership,
         Seen::Unknown(why) => return Err(why.clone()),
     };
+
     let record = &observed.record;
     if record
         .cluster_uuid
@@ -310,12 +323,15 @@ fn trusted(observed: &Observed) -> Result<&MembershipView, String> {
             membership.cluster_uuid
         ));
     }
+
     if membership.epoch < record.epoch {
         return Err(format!(
             "the response is from epoch {}, but epoch {} has started",
             membership.epoch, record.epoch
         ));
     }
+
+    // Config indexes are comparable only within one epoch.
     let older = membership.config_index < record.config_index_seen;
     if membership.epoch == record.epoch && older {
         return Err(format!(
@@ -323,5 +339,6 @@ fn trusted(observed: &Observed) -> Result<&MembershipView, String> {
             membership.config_index, record.config_index_seen
         ));
     }
+
     Ok(membership)
 }

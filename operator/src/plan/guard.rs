@@ -200,16 +200,18 @@ fn quorum_while_stopped(facts: &Facts, target: MemberId) -> (bool, String) {
     let voters = facts.voters.len();
     let others = facts.healthy.iter().filter(|id| **id != target).count();
     let needed = quorum(voters);
+
     if voters <= 2 {
-        let all = facts.healthy.len() == voters && voters > 0;
-        let why = if all {
+        let all_healthy = facts.healthy.len() == voters && voters > 0;
+        let why = if all_healthy {
             format!("all {voters} voters are healthy; there is no redundancy")
         } else {
             let alive = facts.healthy.len();
             format!("{alive} of {voters} voters are healthy; all must be before one is stopped.")
         };
-        return (all, why);
+        return (all_healthy, why);
     }
+
     if others >= needed {
         (
             true,
@@ -297,6 +299,8 @@ fn budget_raised(facts: &Facts, _: MemberId) -> (bool, String) {
     }
 }
 
+/// Checks that the healthy voters form a quorum once `target` is promoted. It counts as healthy,
+/// because `CAUGHT_UP` precedes this guard.
 fn quorum_with(facts: &Facts, target: MemberId) -> (bool, String) {
     let alive = facts.healthy.len() + 1;
     let voters = facts.voters.len() + 1;

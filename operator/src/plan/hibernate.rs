@@ -15,10 +15,12 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     else {
         return Decision::Pass;
     };
+
     // A cluster that is still being restored has no members. `restore` stops its pod instead.
     if !facts.desired.hibernate || !may_interrupt(facts) || restore::pending(facts).is_some() {
         return Decision::Pass;
     }
+
     let postponed = |why: String| Decision::Mention(note(Reason::Hibernating, why));
     if !record.is_bootstrapped() {
         return postponed("The cluster will hibernate as soon as it has been created.".to_owned());
@@ -30,6 +32,8 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
             facts.pod(*slot)
         ));
     }
+
+    // Record how many pods to start on waking, because no member can be queried then.
     let bound = facts.bound().or(record.last_bound().max(slots.count));
     let size = match facts.membership {
         Some(_) => facts.voters.len(),
@@ -71,6 +75,7 @@ pub(super) fn resume(facts: &Facts, operation: &Operation, hibernate: &Hibernate
             return Decision::Wait(note(Reason::Unreachable, message));
         }
     };
+
     if facts.desired.hibernate {
         if slots.count != Some(0) {
             return Decision::Act(Step::SetSlots {
@@ -87,6 +92,8 @@ pub(super) fn resume(facts: &Facts, operation: &Operation, hibernate: &Hibernate
         let message = "Every pod is stopped. Set spec.hibernate to false to wake the cluster.";
         return Decision::Wait(note(Reason::Hibernated, message));
     }
+
+    // The spec no longer asks for hibernation, so wake the cluster.
     let count = hibernate.top.count();
     if slots.count.is_none_or(|live| live < count) {
         return Decision::Act(Step::SetSlots {
@@ -94,11 +101,13 @@ pub(super) fn resume(facts: &Facts, operation: &Operation, hibernate: &Hibernate
             was: slots.count,
         });
     }
-    let alive = facts.healthy.len();
+
+    let healthy = facts.healthy.len();
     let voters = facts.voters.len();
-    if facts.membership.is_none() || alive < quorum(voters) {
-        let message = format!("The cluster is waking. Healthy voters: {alive}.");
+    if facts.membership.is_none() || healthy < quorum(voters) {
+        let message = format!("The cluster is waking. Healthy voters: {healthy}.");
         return Decision::Wait(note(Reason::Hibernating, message));
     }
+
     end(operation, Outcome::Done)
 }

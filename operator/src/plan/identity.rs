@@ -24,19 +24,20 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
 /// Returns the first identity conflict by pod ordinal. Nodes are checked before volumes.
 pub fn conflict(facts: &Facts) -> Option<Conflict> {
     let nodes = facts.observed.nodes.iter();
-    let of_nodes = nodes.filter_map(|(slot, node)| Some((*slot, &node.known()?.state)));
-    if let Some(conflict) = of_nodes
+    let states = nodes.filter_map(|(slot, node)| Some((*slot, &node.known()?.state)));
+    if let Some(conflict) = states
         .into_iter()
-        .find_map(|(slot, state)| of_node(facts, slot, state))
+        .find_map(|(slot, state)| node_conflict(facts, slot, state))
     {
         return Some(conflict);
     }
+
     let Seen::Known(volumes) = &facts.observed.volumes else {
         return None;
     };
     volumes
         .iter()
-        .find_map(|(slot, volume)| of_volume(facts, *slot, volume))
+        .find_map(|(slot, volume)| volume_conflict(facts, *slot, volume))
 }
 
 fn cluster_of(state: &NodeState) -> Option<ClusterUuid> {
@@ -49,7 +50,7 @@ fn cluster_of(state: &NodeState) -> Option<ClusterUuid> {
     }
 }
 
-fn of_node(facts: &Facts, slot: Slot, state: &NodeState) -> Option<Conflict> {
+fn node_conflict(facts: &Facts, slot: Slot, state: &NodeState) -> Option<Conflict> {
     let theirs = cluster_of(state)?;
     match facts.cluster() {
         Some(ours) if ours != theirs => Some(Conflict {
@@ -61,19 +62,20 @@ fn of_node(facts: &Facts, slot: Slot, state: &NodeState) -> Option<Conflict> {
             ),
         }),
         Some(_) => None,
-        None => unlatched(facts, slot, theirs),
+        None => conflict_without_uuid(facts, slot, theirs),
     }
 }
 
-fn of_volume(facts: &Facts, slot: Slot, volume: &VolumeView) -> Option<Conflict> {
+fn volume_conflict(facts: &Facts, slot: Slot, volume: &VolumeView) -> Option<Conflict> {
     // A running member's own report overrides the ownership annotations of its volume (H61). A
     // volume that was never provisioned holds no data.
     if facts.tenant(slot, volume).is_some() || volume.never_provided {
         return None;
     }
+
     let stamp = volume.stamp.as_ref()?;
     let Some(ours) = facts.cluster() else {
-        return unlatched(facts, slot, stamp.cluster_uuid);
+        return conflict_without_uuid(facts, slot, stamp.cluster_uuid);
     };
     if stamp.cluster_uuid != ours {
         return Some(Conflict {
@@ -85,15 +87,17 @@ fn of_volume(facts: &Facts, slot: Slot, volume: &VolumeView) -> Option<Conflict>
             ),
         });
     }
+
     misplaced(facts, slot, volume, stamp)
 }
 
 /// Reports a member's volume that is attached to the wrong pod. Deleting it would lose a voter.
 fn misplaced(facts: &Facts, slot: Slot, volume: &VolumeView, stamp: &Stamp) -> Option<Conflict> {
-    let gone = facts.membership.is_some() && facts.member(stamp.member).is_none();
-    if stamp.slot == slot || gone {
+    let is_removed = facts.membership.is_some() && facts.member(stamp.member).is_none();
+    if stamp.slot == slot || is_removed {
         return None;
     }
+
     // If the member still has its volume at its own ordinal, this volume is only a copy of it.
     let home = facts
         .volume(stamp.slot)
@@ -103,6 +107,7 @@ fn misplaced(facts: &Facts, slot: Slot, volume: &VolumeView, stamp: &Stamp) -> O
     if home.is_some_and(|home| home.slot == stamp.slot && home.member == stamp.member) {
         return None;
     }
+
     Some(Conflict {
         reason: Reason::StaleVolume,
         message: format!(
@@ -116,10 +121,11 @@ fn misplaced(facts: &Facts, slot: Slot, volume: &VolumeView, stamp: &Stamp) -> O
 }
 
 /// Returns the conflict, if any, for data of cluster `theirs` while the status has no cluster UUID.
-fn unlatched(facts: &Facts, slot: Slot, theirs: ClusterUuid) -> Option<Conflict> {
+fn conflict_without_uuid(facts: &Facts, slot: Slot, theirs: ClusterUuid) -> Option<Conflict> {
     if facts.own_lost_cluster() == Some(theirs) {
         return None;
     }
+
     let pod = facts.pod(slot);
     let message = match facts.desired.bootstrap {
         Bootstrap::Adopt(Some(wanted)) if wanted == theirs => return None,
@@ -140,6 +146,7 @@ fn unlatched(facts: &Facts, slot: Slot, theirs: ClusterUuid) -> Option<Conflict>
             adopt::choice(facts, Some(theirs))
         ),
     };
+
     Some(Conflict {
         reason: Reason::AdoptionRequired,
         message,

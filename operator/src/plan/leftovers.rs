@@ -9,6 +9,7 @@ use crate::desired::VolumePolicy;
 use crate::ids::{MemberId, Slot};
 use crate::observed::{Role, Seen};
 
+/// Corrects role labels, removes abandoned learners, and then cleans up pods and volumes.
 pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     let Some(membership) = facts.membership else {
         return Decision::Pass;
@@ -16,6 +17,7 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     if !facts.observed.record.is_bootstrapped() {
         return Decision::Pass;
     }
+
     for (id, member) in &membership.members {
         if let Some(decision) = member
             .slot
@@ -23,6 +25,7 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
         {
             return decision;
         }
+
         if member.role == Role::Learner && is_abandoned(facts, *id, member.slot) {
             let expected = membership.config_index;
             return match pass(REMOVE_LEARNER, facts, *id, verdicts) {
@@ -34,9 +37,14 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
             };
         }
     }
+
+    // Delete a stuck pod by force if its member is removed and its volume is being deleted. Do this
+    // during an operation too, because the operation may be waiting for that volume.
     if let Some(step) = overdue_pod(facts) {
         return Decision::Act(step);
     }
+
+    // An operation may have started a pod whose member has not been added yet.
     if facts.operation().is_some() {
         return Decision::Pass;
     }
@@ -46,7 +54,8 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
 /// Deletes an overdue pod by force, once its member is removed and its volume is being deleted.
 /// Even if its process still runs, it cannot vote, and no other pod will use that volume.
 fn overdue_pod(facts: &Facts) -> Option<Step> {
-    let is_discarded = |slot: Slot| matches!(facts.volume(slot), Ok(Some(it)) if it.deleting);
+    let is_discarded =
+        |slot: Slot| matches!(facts.volume(slot), Ok(Some(volume)) if volume.deleting);
 
     let mut lives = facts.observed.slots.known()?.lives.iter();
     let (slot, life) = lives.find(|(slot, life)| {
@@ -62,10 +71,12 @@ fn overdue_pod(facts: &Facts) -> Option<Step> {
 /// address matches none of our pods was added outside the operator, and is only reported.
 fn is_abandoned(facts: &Facts, id: MemberId, slot: Option<Slot>) -> bool {
     let Some(slot) = slot else { return false };
-    let spoken_of = facts.operation().and_then(|operation| operation.newcomer());
-    if spoken_of.is_some_and(|newcomer| newcomer.member == id) {
+    let being_added = facts.operation().and_then(|operation| operation.newcomer());
+    if being_added.is_some_and(|newcomer| newcomer.member == id) {
         return false;
     }
+
+    // The rule `promote` handles a learner that can become a voter.
     let member = facts.member(id);
     let promotable = facts.operation().is_none()
         && facts.is_joined(slot, id)
@@ -86,19 +97,21 @@ fn above_bound(facts: &Facts) -> Option<Step> {
             was: Some(count),
         });
     }
+
     // Until a quarantined member has proven that it can serve, the other volumes may be needed.
     if facts.desired.when_scaled == VolumePolicy::Retain || facts.quarantined().is_some() {
         return None;
     }
+
     let Seen::Known(volumes) = &facts.observed.volumes else {
         return None;
     };
     volumes.range(Slot(count)..).find_map(|(slot, volume)| {
         let stamp = volume.stamp.as_ref()?;
         let ours = Some(stamp.cluster_uuid) == facts.cluster();
-        let free = facts.member(stamp.member).is_none() && !facts.is_awaited(*slot);
+        let is_unused = facts.member(stamp.member).is_none() && !facts.is_awaited(*slot);
         let slot = *slot;
         let uid = volume.uid.clone();
-        (ours && free && !volume.deleting).then_some(Step::DeleteVolume { slot, uid })
+        (ours && is_unused && !volume.deleting).then_some(Step::DeleteVolume { slot, uid })
     })
 }

@@ -9,7 +9,7 @@ use crate::observed::{InstanceView, Shortage};
 use crate::quantity::show_bytes;
 use crate::record::Usage;
 
-type Life<'a> = (&'a Slot, &'a InstanceView);
+type Pod<'a> = (&'a Slot, &'a InstanceView);
 
 /// Returns why the pods must not get the template of the spec, if they must not.
 fn held_template(facts: &Facts) -> Option<Note> {
@@ -20,6 +20,7 @@ fn held_template(facts: &Facts) -> Option<Note> {
                        the spec.";
         return Some(note(Reason::UpdateRolledBack, message));
     }
+
     let usage = Usage::of(&facts.observed.nodes, &facts.observed.record);
     let refusal = facts.desired.sizes.memory_refusal(usage)?;
     Some(note(Reason::DataDoesNotFit, refusal))
@@ -44,40 +45,47 @@ fn exhausted_by_update(facts: &Facts) -> Option<u64> {
         Shortage::Memory { bytes } => Some(bytes),
         Shortage::Quota { .. } | Shortage::Disk { .. } => None,
     })?;
+
     let lives = facts.observed.slots.known()?.lives.iter();
-    let (outdated, updated): (Vec<Life>, Vec<Life>) = lives.partition(|(_, life)| life.outdated);
-    let fits = |(slot, _): &Life| {
+    let (outdated, updated): (Vec<Pod>, Vec<Pod>) = lives.partition(|(_, life)| life.outdated);
+
+    let fits = |(slot, _): &Pod| {
         let memory = facts.observed.nodes.get(slot)?.known()?.memory?;
         Some(memory.needed_bytes <= memory.limit_bytes)
     };
-    let only_outdated_fit = updated.iter().any(|it| fits(it) == Some(false))
+    let only_outdated_fit = updated.iter().any(|pod| fits(pod) == Some(false))
         && outdated.iter().filter_map(fits).min() == Some(true);
+
     // An older member does not report its memory, so its pod has to tell.
-    let smallest = |lives: &[Life]| {
+    let smallest = |lives: &[Pod]| {
         let limits = lives.iter().map(|(_, life)| life.memory_limit_bytes);
         limits.map(|limit| limit.unwrap_or(u64::MAX)).min()
     };
-    let before = smallest(&outdated)?;
-    let after = smallest(&updated)?;
+    let old_limit = smallest(&outdated)?;
+    let new_limit = smallest(&updated)?;
     // The kernel rounds a limit down to whole pages.
-    let is_lowered_to_it = after < before && after <= bytes.saturating_add(1 << 20);
-    (only_outdated_fit || is_lowered_to_it).then_some(bytes)
+    let hits_lowered_limit = new_limit < old_limit && new_limit <= bytes.saturating_add(1 << 20);
+
+    (only_outdated_fit || hits_lowered_limit).then_some(bytes)
 }
 
 /// Rolls back an update that has stopped writes, and reports a change that is held back.
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
-    if let Some(note) = held_template(facts).filter(|it| it.reason == Reason::UpdateRolledBack) {
+    if let Some(note) = held_template(facts).filter(|note| note.reason == Reason::UpdateRolledBack)
+    {
         return Decision::Mention(note);
     }
+
     if let Some(bytes) = exhausted_by_update(facts) {
         if facts
             .observed
             .slots
             .known()
-            .is_some_and(|it| it.can_roll_back)
+            .is_some_and(|slots| slots.can_roll_back)
         {
             return Decision::Act(Step::RollBack);
         }
+
         let message = format!(
             "The data does not fit into the {} of memory of an updated member, so no other member \
              is updated. Raise the memory limit, or delete keys and compact.",
@@ -85,6 +93,7 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
         );
         return Decision::Mention(note(Reason::DataDoesNotFit, message));
     }
+
     let quota = facts.observed.quota.refusal.as_ref();
     let quota = quota.map(|why| note(Reason::DataDoesNotFit, why));
     let held = held_template(facts).or(quota);

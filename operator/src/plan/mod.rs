@@ -134,20 +134,36 @@ const fn rule(
 /// The current operation precedes every rule that could start another. The rules that keep members
 /// running (`slots`, `restart`) never wait for an operation, because the operation may itself be
 /// waiting for a dead voter.
+///
+/// A rule's position matters in two ways: its step takes precedence over those of later rules, and
+/// while it waits, later rules with `RunWhen::Idle` are skipped.
 const RULES: &[Rule] = &[
+    // Precedes `identity` and `paused`, so that neither blocks a deletion. It halts the plan while
+    // it waits for the pods to stop, so that no later rule recreates them.
     rule("deletion", RunWhen::Idle, delete::decide),
+    // Precedes `operation` and `claim-template`, which can delete the StatefulSet without its pods.
+    // The garbage collector would miss those pods, so the finalizer is added first.
     rule("finalizer", RunWhen::Waiting, delete::finalizer),
+    // Precedes `objects`, which would let restored pods start, and `requests`, which would reject a
+    // request to adopt the copies. It also records copies in a paused cluster.
     rule("copies", RunWhen::Idle, copies::decide),
+    // Precedes `marks`, `operation` and `bootstrap`, so that a conflict keeps them from acting on
+    // foreign data.
     rule("identity", RunWhen::Idle, identity::decide),
     rule("paused", RunWhen::Idle, paused),
     rule("clients", RunWhen::DespiteConflict, clients::decide),
     rule("limits", RunWhen::Waiting, limits::decide),
     rule("marks", RunWhen::Waiting, marks::decide),
     rule("auth", RunWhen::Waiting, auth::decide),
+    // Precedes `operation`, which may be waiting for the lost quorum and would block the recovery.
     rule("recover", RunWhen::Idle, recover::decide),
+    // Precedes `operation` and `scale-up`, so that its wait keeps them from adding a member during
+    // a quarantine.
     rule("admission", RunWhen::Waiting, admission::decide),
     rule("operation", RunWhen::Idle, operation::decide),
     rule("requests", RunWhen::Idle, requests::decide),
+    // `certificates` and `objects` precede `bootstrap` and `slots`, so that the objects that pods
+    // need are applied before the pods are created (H63).
     rule("certificates", RunWhen::Waiting, certificates::decide),
     rule("switch", RunWhen::Waiting, switch::forget),
     rule("objects", RunWhen::Waiting, objects::decide),
@@ -158,17 +174,27 @@ const RULES: &[Rule] = &[
     rule("outdated", RunWhen::Waiting, update::broken),
     rule("claims", RunWhen::Waiting, expand::ask),
     rule("restart", RunWhen::DespiteConflict, restart::decide),
+    // Precedes `scale-up`, `update` and `volumes`. Their operations abort in favor of a
+    // replacement, and would otherwise start again before it.
     rule("replace", RunWhen::Idle, replace::decide),
+    // Precedes `scale-up`, which waits while there is a learner and would block its promotion.
     rule("promote", RunWhen::Idle, scale_up::promote),
     rule("hibernate", RunWhen::Waiting, hibernate::decide),
+    // Voters in excess of `spec.replicas` are removed first. Any other voter with too high an
+    // ordinal is removed by the second `scale-down`, after `scale-up` has filled a lower ordinal.
     rule("scale-down", RunWhen::Idle, scale_down::decide),
     rule("scale-up", RunWhen::Idle, scale_up::decide),
     rule("scale-down", RunWhen::Idle, scale_down::decide_out_of_range),
+    // Follows `scale-down`, in favor of which an update can abort. Follows `scale-up`, so that
+    // members are added before any is stopped.
     rule("update", RunWhen::Idle, update::decide),
     rule("storage-class", RunWhen::Idle, storage_class::decide),
     rule("volumes", RunWhen::Idle, expand::decide),
     rule("settings", RunWhen::Idle, settings::decide),
+    // A rejected transfer is retried indefinitely, so it follows every repair and change.
     rule("transfer-leader", RunWhen::Idle, requests::lead),
+    // An attempt to finish the switch needs every member, so it starts only when no other rule acts
+    // or waits.
     rule("switch", RunWhen::Idle, switch::finish),
 ];
 
@@ -178,23 +204,29 @@ pub fn plan(desired: &Desired, observed: &Observed, failed: &[Failed]) -> Plan {
         failed,
         ..Facts::new(desired, observed)
     };
+
     let mut verdicts = Vec::new();
     let mut notes: Vec<Note> = Vec::new();
-    let mut asking = RunWhen::Idle;
-    let mut decided = "idle";
+    let mut threshold = RunWhen::Idle;
+    let mut deciding_rule = "idle";
+
     for rule in RULES {
-        if rule.run_when < asking {
+        if rule.run_when < threshold {
             continue;
         }
+
+        // Whichever rule returns it, a step may have to wait for its retry, for the repair of
+        // damaged data, or for the live switch.
         let decision = match (rule.decide)(&facts, &mut verdicts) {
             Decision::Act(step) => match facts.postponed(&step) {
-                Some(failed) => beside(&facts, rule, failed),
+                Some(failed) => await_retry(&facts, rule, failed),
                 None => damage::hold(&facts, &step)
                     .or_else(|| switch::hold(&facts, &step))
                     .map_or(Decision::Act(step), Decision::Wait),
             },
             other => other,
         };
+
         match decision {
             Decision::Pass => continue,
             Decision::Act(step) => {
@@ -210,11 +242,11 @@ pub fn plan(desired: &Desired, observed: &Observed, failed: &[Failed]) -> Plan {
             Decision::Mention(note) => notes.push(note),
             Decision::Wait(note) => {
                 notes.push(note);
-                asking = asking.max(RunWhen::Waiting);
+                threshold = threshold.max(RunWhen::Waiting);
             }
             Decision::Conflict(note) => {
                 notes.push(note);
-                asking = RunWhen::DespiteConflict;
+                threshold = RunWhen::DespiteConflict;
             }
             Decision::Halt(note) => {
                 notes.push(note);
@@ -228,13 +260,17 @@ pub fn plan(desired: &Desired, observed: &Observed, failed: &[Failed]) -> Plan {
                 };
             }
         }
-        if decided == "idle" {
-            decided = rule.name;
+
+        // The rule has only added a note. If no later rule acts or halts, the first such rule is
+        // reported.
+        if deciding_rule == "idle" {
+            deciding_rule = rule.name;
         }
     }
+
     let requeue = requeue(&notes);
     Plan {
-        rule: decided,
+        rule: deciding_rule,
         step: None,
         notes,
         verdicts,
@@ -247,13 +283,14 @@ pub fn plan(desired: &Desired, observed: &Observed, failed: &[Failed]) -> Plan {
 /// They may run once the cluster is bootstrapped, unless the failed rule is `RunWhen::Idle`. Before
 /// bootstrap and in a quarantine they wait, so that the cluster starts with everything in its spec.
 /// During deletion or quorum recovery, and while the volumes are copies, no other rule runs.
-fn beside(facts: &Facts, rule: &Rule, failed: &Failed) -> Decision {
+fn await_retry(facts: &Facts, rule: &Rule, failed: &Failed) -> Decision {
     let record = &facts.observed.record;
     let why = failed.why.trim_end_matches('.');
     let text = format!(
         "{why}. It is retried automatically; everything that does not depend on it continues."
     );
     let note = note(Reason::StepFailed, text);
+
     if facts.observed.object.deleting || record.recovery.is_some() || record.copies.is_some() {
         Decision::Halt(note)
     } else if record.is_bootstrapped()

@@ -29,22 +29,29 @@ pub(super) struct Arrival<'a> {
     pub unwanted: Option<Abort>,
 }
 
+/// Returns the next step toward making the new member a voter, or toward rolling it back.
 pub(super) fn resume(facts: &Facts, arrival: &Arrival, verdicts: &mut Vec<Verdict>) -> Decision {
     let (Some(cluster), Some(_)) = (facts.cluster(), facts.membership) else {
         return Decision::Wait(unread(facts));
     };
     let newcomer = arrival.newcomer;
     let member = facts.member(newcomer.member);
+
     if member.is_some_and(|member| member.role == Role::Voter) {
         // The member is already a voter, so finish even if the spec no longer wants it.
         return label(facts, newcomer.slot, Role::Voter).unwrap_or_else(|| finish(facts, arrival));
     }
+
+    // An abort is recorded before the rollback starts, so that the rollback continues even if its
+    // cause disappears.
     if arrival.abort.is_some() {
         return undo(facts, arrival, verdicts);
     }
     if let Some(abort) = reason_to_abort(facts, arrival) {
         return Decision::Act(Step::WriteIntent(with_abort(arrival.operation, abort)));
     }
+
+    // The node must run on its volume before the membership changes.
     match volumes::fresh(facts, cluster, newcomer, arrival.condemned, arrival.reason) {
         Decision::Pass => {}
         other => return other,
@@ -52,10 +59,11 @@ pub(super) fn resume(facts: &Facts, arrival: &Arrival, verdicts: &mut Vec<Verdic
     if let Some(step) = raise_to(facts, newcomer.slot) {
         return Decision::Act(step);
     }
-    let node = match node(facts, newcomer.slot, arrival.reason) {
+    let node = match running_node(facts, newcomer.slot, arrival.reason) {
         Ok(node) => node,
         Err(note) => return Decision::Wait(note),
     };
+
     let joined = facts.is_joined(newcomer.slot, newcomer.member);
     if member.is_none() {
         return add(facts, arrival, node, verdicts);
@@ -116,7 +124,7 @@ pub(super) fn label(facts: &Facts, slot: Slot, role: Role) -> Option<Decision> {
 }
 
 /// Returns the state that the new member's node reports, once it runs on the new volume.
-fn node<'a>(facts: &Facts<'a>, slot: Slot, reason: Reason) -> Result<&'a NodeView, Note> {
+fn running_node<'a>(facts: &Facts<'a>, slot: Slot, reason: Reason) -> Result<&'a NodeView, Note> {
     let wait = |message: String| Err(note(reason, message));
     let volume = facts.volume(slot).ok().flatten().map(|volume| &volume.uid);
     let Some(life) = facts.life(slot) else {
@@ -125,6 +133,7 @@ fn node<'a>(facts: &Facts<'a>, slot: Slot, reason: Reason) -> Result<&'a NodeVie
     if life.state != LifeState::Running || life.volume.as_ref() != volume {
         return wait(format!("{} is starting on its volume.", life.label));
     }
+
     match facts.observed.nodes.get(&slot) {
         Some(Seen::Known(node)) => Ok(node),
         Some(Seen::Unknown(why)) => wait(format!("{} is not responding: {why}.", life.label)),
@@ -136,28 +145,32 @@ fn node<'a>(facts: &Facts<'a>, slot: Slot, reason: Reason) -> Result<&'a NodeVie
 fn reason_to_abort(facts: &Facts, arrival: &Arrival) -> Option<Abort> {
     let newcomer = arrival.newcomer;
     let slot = newcomer.slot;
+
     if arrival.unwanted.is_some() {
         return arrival.unwanted;
     }
     if facts.desired.asks_to_abort(&arrival.operation.id) {
         return Some(Abort::Requested);
     }
+
     let node = facts.observed.nodes.get(&slot).and_then(Seen::known);
     if facts.member(newcomer.member).is_some() {
+        // The learner's ID is tied to one data directory, so it cannot continue on another.
         let volume = facts.volume(slot).ok()?;
         let stamped = volume.and_then(|volume| volume.stamp.as_ref());
-        let elsewhere = |directory: &Option<DirectoryId>| *directory != newcomer.directory;
-        let emptied = node
-            .is_some_and(|node| node.state == NodeState::Unjoined && elsewhere(&node.directory));
+        let is_other = |directory: &Option<DirectoryId>| *directory != newcomer.directory;
+        let emptied =
+            node.is_some_and(|node| node.state == NodeState::Unjoined && is_other(&node.directory));
         if emptied || stamped.is_none_or(|stamp| stamp.member != newcomer.member) {
             return Some(Abort::VolumeLost);
         }
-    } else if node.is_some_and(|node| has_been(&node.state, newcomer.member)) {
+    } else if node.is_some_and(|node| holds_data_of(&node.state, newcomer.member)) {
         // The node has joined but is not in the linearizable membership, so it was removed.
         return Some(Abort::Removed);
     } else if must_make_way(facts, arrival) {
         return Some(Abort::MadeWay);
     }
+
     let late = facts.observed.now >= newcomer.deadline;
     late.then_some(Abort::LearnerStuck)
 }
@@ -168,13 +181,13 @@ fn must_make_way(facts: &Facts, arrival: &Arrival) -> bool {
     // Until a replaced volume is gone, only this operation knows that it must not be reused.
     let is_cleared = facts
         .volume(slot)
-        .is_ok_and(|volume| volume.is_none_or(|it| Some(&it.uid) != arrival.condemned));
+        .is_ok_and(|volume| volume.is_none_or(|found| Some(&found.uid) != arrival.condemned));
 
     let other_is_due = scale_down::is_due(facts) || update::may_precede(facts, slot);
     is_cleared && facts.is_unschedulable(slot) && other_is_due
 }
 
-fn has_been(state: &NodeState, id: MemberId) -> bool {
+fn holds_data_of(state: &NodeState, id: MemberId) -> bool {
     match state {
         NodeState::Joined { member, .. } | NodeState::Removed { member, .. } => *member == id,
         NodeState::Refusing { member, .. } => *member == Some(id),
@@ -212,6 +225,7 @@ fn with_directory(operation: &Operation, directory: Option<DirectoryId>) -> Oper
 fn add(facts: &Facts, arrival: &Arrival, node: &NodeView, verdicts: &mut Vec<Verdict>) -> Decision {
     let newcomer = arrival.newcomer;
     let slot = newcomer.slot;
+
     let ready = match &node.state {
         NodeState::Unjoined => true,
         // A retained volume may hold a removed member's data, which `Join` moves aside.
@@ -230,10 +244,12 @@ fn add(facts: &Facts, arrival: &Arrival, node: &NodeView, verdicts: &mut Vec<Ver
         let message = format!("{} is not ready to join.", facts.pod(slot));
         return Decision::Wait(note(arrival.reason, message));
     }
+
     if newcomer.directory != node.directory {
         let operation = with_directory(arrival.operation, node.directory.clone());
         return Decision::Act(Step::WriteIntent(operation));
     }
+
     if let Err(note) = pass(ADD_LEARNER, facts, newcomer.member, verdicts) {
         return Decision::Wait(note);
     }
@@ -245,6 +261,7 @@ fn add(facts: &Facts, arrival: &Arrival, node: &NodeView, verdicts: &mut Vec<Ver
     })
 }
 
+/// Tells the node of a learner that was added to join the cluster through the current voters.
 fn join(facts: &Facts, arrival: &Arrival, state: &NodeState) -> Decision {
     let slot = arrival.newcomer.slot;
     let displaces = match state {
@@ -261,6 +278,7 @@ fn join(facts: &Facts, arrival: &Arrival, state: &NodeState) -> Decision {
             return Decision::Wait(note(arrival.reason, message));
         }
     };
+
     let (Some(cluster_uuid), Some(membership)) = (facts.cluster(), facts.membership) else {
         return Decision::Pass;
     };
@@ -270,6 +288,7 @@ fn join(facts: &Facts, arrival: &Arrival, state: &NodeState) -> Decision {
         .filter(|member| member.role == Role::Voter);
     let mut seeds: Vec<Slot> = voters.filter_map(|member| member.slot).collect();
     seeds.sort_unstable();
+
     let member = arrival.newcomer.member;
     Decision::Act(Step::Join {
         slot,
@@ -293,10 +312,12 @@ fn undo(facts: &Facts, arrival: &Arrival, verdicts: &mut Vec<Verdict>) -> Decisi
             Err(note) => Decision::Wait(note),
         };
     }
+
     match vacate(facts, newcomer.slot, newcomer.member, arrival.reason) {
         Decision::Pass => {}
         other => return other,
     }
+
     let id = arrival.operation.id.clone();
     let backoff = arrival
         .abort
@@ -314,10 +335,12 @@ pub(super) fn vacate(facts: &Facts, slot: Slot, member: MemberId, reason: Reason
     let (Some(bound), Seen::Known(slots)) = (facts.bound(), &facts.observed.slots) else {
         return wait("The pods could not be read.".to_owned());
     };
+
     // StatefulSet ordinals are contiguous, so a pod stays until all members above it are removed.
     if slot.0 < bound {
         return Decision::Pass;
     }
+
     if slots.count.is_some_and(|count| count > bound) {
         return Decision::Act(Step::SetSlots {
             count: bound,
@@ -327,18 +350,20 @@ pub(super) fn vacate(facts: &Facts, slot: Slot, member: MemberId, reason: Reason
     if facts.is_awaited(slot) {
         return wait(format!("{} is stopping.", facts.pod(slot)));
     }
+
     let volume = match facts.volume(slot) {
         Ok(Some(volume)) => volume,
         Ok(None) => return Decision::Pass,
         Err(why) => return wait(format!("The volumes could not be read: {why}.")),
     };
-    let is_theirs = volume
+    let is_of_member = volume
         .stamp
         .as_ref()
         .is_some_and(|stamp| stamp.member == member);
-    if !is_theirs || facts.desired.when_scaled == crate::desired::VolumePolicy::Retain {
+    if !is_of_member || facts.desired.when_scaled == crate::desired::VolumePolicy::Retain {
         return Decision::Pass;
     }
+
     if volume.deleting {
         return wait(format!(
             "The volume of {} is being deleted.",
@@ -364,6 +389,7 @@ fn backoff(facts: &Facts, newcomer: &Newcomer, abort: Abort) -> Option<Backoff> 
             ),
         });
     }
+
     if abort != Abort::LearnerStuck {
         return None;
     }
@@ -374,9 +400,10 @@ fn backoff(facts: &Facts, newcomer: &Newcomer, abort: Abort) -> Option<Backoff> 
         .as_ref()
         .map_or(0, |backoff| backoff.attempts);
     let attempts = attempts.saturating_add(1);
-    let pause = BACKOFF_MS
+    let pause_ms = BACKOFF_MS
         .saturating_mul(1 << (attempts - 1).min(10))
         .min(BACKOFF_MS_MAX);
+
     let message = format!(
         "Member {} ({}) did not catch up before its deadline. Check the events and the log of \
          its pod. The operator will retry automatically.",
@@ -385,7 +412,7 @@ fn backoff(facts: &Facts, newcomer: &Newcomer, abort: Abort) -> Option<Backoff> 
     );
     Some(Backoff {
         attempts,
-        until: facts.observed.now.plus(pause),
+        until: facts.observed.now.plus(pause_ms),
         message,
     })
 }

@@ -18,13 +18,15 @@ use crate::ids::{MemberId, Slot};
 use crate::observed::{LifeState, LogEnd, MembershipView, NodeState, NodeView, Refusing, Seen};
 use crate::record::Recovery;
 
+/// Continues the recorded recovery. Without one, cleans up after a canceled recovery before it
+/// considers a new request.
 pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     match (
         &facts.observed.record.recovery,
         &facts.desired.recover_request,
     ) {
         (Some(recovery), _) => resume(facts, recovery, verdicts),
-        (None, asked) => match called_off(facts, verdicts) {
+        (None, asked) => match restart_after_cancel(facts, verdicts) {
             Decision::Pass => asked
                 .as_ref()
                 .map_or(Decision::Pass, |asked| begin(facts, asked)),
@@ -36,17 +38,18 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
 /// Restarts pods that were started with the new epoch of a canceled quorum recovery. Their data is
 /// from an earlier epoch, so they would stay fenced and never serve. The pod template is updated
 /// first, or they would restart with the same epoch.
-fn called_off(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
-    let due = facts.observed.record.epoch_due();
+fn restart_after_cancel(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
+    let epoch_due = facts.observed.record.epoch_due();
     let lives = facts.observed.slots.known().map(|slots| &slots.lives);
     let mut lives = lives.into_iter().flatten();
-    let waits = lives.find(|(_, life)| {
-        let ends = matches!(life.state, LifeState::Stopping | LifeState::Dead(_));
-        life.epoch.is_some_and(|epoch| epoch > due) && !ends
+    let fenced = lives.find(|(_, life)| {
+        let is_ending = matches!(life.state, LifeState::Stopping | LifeState::Dead(_));
+        life.epoch.is_some_and(|epoch| epoch > epoch_due) && !is_ending
     });
-    let Some((slot, life)) = waits.filter(|_| facts.observed.record.is_bootstrapped()) else {
+    let Some((slot, life)) = fenced.filter(|_| facts.observed.record.is_bootstrapped()) else {
         return Decision::Pass;
     };
+
     match objects::decide(facts, verdicts) {
         Decision::Pass => Decision::Act(Step::StopSlot {
             slot: *slot,
@@ -75,10 +78,12 @@ fn begin(facts: &Facts, asked: &Result<RecoverRequest, String>) -> Decision {
         Ok(request) => request,
         Err(why) => return refuse(why.clone()),
     };
+
     if request.epoch < record.epoch {
         // The request was already executed or is obsolete, so repeating it has no effect.
-        return take_off(facts, &request.text).unwrap_or(Decision::Pass);
+        return drop_request(facts, &request.text).unwrap_or(Decision::Pass);
     }
+
     if !record.is_bootstrapped() {
         return refuse("There is nothing to recover: the cluster was never bootstrapped.");
     }
@@ -89,6 +94,7 @@ fn begin(facts: &Facts, asked: &Result<RecoverRequest, String>) -> Decision {
             request.epoch, record.epoch
         ));
     }
+
     if facts.membership.is_some() {
         return refuse(
             "The cluster has a quorum, so there is nothing to recover. Remove the annotation.",
@@ -101,21 +107,24 @@ fn begin(facts: &Facts, asked: &Result<RecoverRequest, String>) -> Decision {
              backup."
         ));
     }
-    let wanted = facts.desired.min_outage_ms;
-    let lasted = outage_ms(facts).unwrap_or(0);
-    if lasted < wanted {
+
+    // A recovery can lose acknowledged writes, so a short outage must not trigger it (H59).
+    let min_outage_ms = facts.desired.min_outage_ms;
+    let lasted_ms = outage_ms(facts).unwrap_or(0);
+    if lasted_ms < min_outage_ms {
         return Decision::Wait(note(
             Reason::Recovering,
             format!(
                 "The cluster has had no quorum for {} s; recovery starts after {} s \
                  (spec.recovery.minOutage).",
-                lasted / 1_000,
-                wanted / 1_000
+                lasted_ms / 1_000,
+                min_outage_ms / 1_000
             ),
         ));
     }
+
     match survivor(facts, request) {
-        Ok(found) => write(facts, request, &found),
+        Ok(found) => write_recovery(facts, request, &found),
         Err(why) => refuse(why),
     }
 }
@@ -125,7 +134,7 @@ fn outage_ms(facts: &Facts) -> Option<i64> {
     Some(facts.observed.now.0 - since.0)
 }
 
-fn write(facts: &Facts, request: &RecoverRequest, found: &Candidate) -> Decision {
+fn write_recovery(facts: &Facts, request: &RecoverRequest, found: &Candidate) -> Decision {
     let voters = facts.observed.record.last_voters();
     let evidence = voters.map(|(slot, member)| what_is_known(facts, slot, member).1);
     Decision::Act(Step::WriteRecovery(Recovery {
@@ -153,6 +162,7 @@ fn survivor(facts: &Facts, request: &RecoverRequest) -> Result<Candidate, String
                 .to_owned()
         });
     };
+
     let mut voters = facts.observed.record.last_voters();
     let Some((_, member)) = voters.find(|(at, _)| *at == slot) else {
         return Err(format!(
@@ -165,15 +175,16 @@ fn survivor(facts: &Facts, request: &RecoverRequest) -> Result<Candidate, String
 
 /// Checks whether a quorum recovery can restart the cluster from this voter's data.
 fn candidate(facts: &Facts, slot: Slot, member: MemberId) -> Result<Candidate, String> {
-    let (_, words) = what_is_known(facts, slot, member);
+    let (_, description) = what_is_known(facts, slot, member);
     let node = facts.observed.nodes.get(&slot).and_then(Seen::known);
     let joined = node.filter(|_| facts.is_joined(slot, member));
     let epoch = facts.observed.record.epoch;
     let Some(node) = joined.filter(|node| node.epoch == epoch && node.log.index > 0) else {
         return Err(format!(
-            "{words}. It cannot be the survivor. Choose another ordinal."
+            "{description}. It cannot be the survivor. Choose another ordinal."
         ));
     };
+
     let volume = facts.volume(slot).ok().flatten();
     let stamp = volume.and_then(|volume| volume.stamp.as_ref());
     if stamp.is_none_or(|stamp| stamp.member != member || stamp.slot != slot) {
@@ -183,6 +194,7 @@ fn candidate(facts: &Facts, slot: Slot, member: MemberId) -> Result<Candidate, S
             facts.pod(slot)
         ));
     }
+
     Ok(Candidate {
         slot,
         member,
@@ -190,32 +202,39 @@ fn candidate(facts: &Facts, slot: Slot, member: MemberId) -> Result<Candidate, S
     })
 }
 
+/// Continues a recorded recovery. It halts the plan while it waits, so it must itself run the rules
+/// that keep the pods running.
 fn resume(facts: &Facts, recovery: &Recovery, verdicts: &mut Vec<Verdict>) -> Decision {
+    // The request is recorded, so its annotation is no longer needed.
     if let Some(Ok(request)) = &facts.desired.recover_request
         && request.text == recovery.token
-        && let Some(decision) = take_off(facts, &request.text)
+        && let Some(decision) = drop_request(facts, &request.text)
     {
         return decision;
     }
-    if let Some(forced) = forced(facts, recovery) {
+
+    if let Some(forced) = with_force(facts, recovery) {
         return Decision::Act(Step::WriteRecovery(forced));
     }
+
     let node = facts.observed.nodes.get(&recovery.slot);
     let node = node.and_then(Seen::known);
-    let begun = node.is_some_and(|node| node.epoch >= recovery.new_epoch);
+    let epoch_started = node.is_some_and(|node| node.epoch >= recovery.new_epoch);
     match facts.membership {
         Some(view) if view.epoch >= recovery.new_epoch => return finish(facts, recovery, view),
         // Cancel the recovery, because the old quorum returned before the new epoch started.
-        Some(_) if !begun => return cancel(facts, recovery),
+        Some(_) if !epoch_started => return cancel(facts, recovery),
         _ => {}
     }
-    if facts.desired.asks_to_abort(&recovery.token) && !begun {
+    if facts.desired.asks_to_abort(&recovery.token) && !epoch_started {
         return cancel(facts, recovery);
     }
+
     // A quorum recovery may take a long time, so keep renewing certificates.
     if let Decision::Act(step) = certificates::decide(facts, verdicts) {
         return Decision::Act(step);
     }
+
     // Update the template first, so that every new pod starts in the new epoch.
     match objects::decide(facts, verdicts) {
         Decision::Pass => {}
@@ -226,12 +245,15 @@ fn resume(facts: &Facts, recovery: &Recovery, verdicts: &mut Vec<Verdict>) -> De
         Decision::Pass => {}
         other => return other,
     }
-    if let Some(decision) = restart_lives(facts, recovery) {
+
+    if let Some(decision) = restart_old_pods(facts, recovery) {
         return decision;
     }
+
     if let Some(node) = node {
-        return tell(facts, recovery, node);
+        return start_epoch(facts, recovery, node);
     }
+
     // The surviving member's pod may run a bad template that has since been corrected.
     match update::broken(facts, verdicts) {
         Decision::Act(step) => Decision::Act(step),
@@ -239,12 +261,13 @@ fn resume(facts: &Facts, recovery: &Recovery, verdicts: &mut Vec<Verdict>) -> De
     }
 }
 
-fn forced(facts: &Facts, recovery: &Recovery) -> Option<Recovery> {
+/// Returns the recovery with `force` set, if the user has repeated its request with that option.
+fn with_force(facts: &Facts, recovery: &Recovery) -> Option<Recovery> {
     let asked = facts.desired.recover_request.as_ref()?;
     let request = asked.as_ref().ok()?;
-    let same = request.epoch + 1 == recovery.new_epoch
+    let is_same_recovery = request.epoch + 1 == recovery.new_epoch
         && request.from.is_none_or(|from| from == recovery.slot);
-    (same && request.force && !recovery.force).then(|| Recovery {
+    (is_same_recovery && request.force && !recovery.force).then(|| Recovery {
         token: request.text.clone(),
         force: true,
         ..recovery.clone()
@@ -275,7 +298,7 @@ fn cancel(facts: &Facts, recovery: &Recovery) -> Decision {
 }
 
 /// Removes the request's annotation, unless it is in the user's manifest file.
-fn take_off(facts: &Facts, text: &str) -> Option<Decision> {
+fn drop_request(facts: &Facts, text: &str) -> Option<Decision> {
     (!facts.observed.object.requests_stay).then(|| {
         Decision::Act(Step::DropRequest {
             annotation: crate::crd::ANNOTATION_RECOVER_QUORUM,
@@ -295,6 +318,7 @@ fn finish(facts: &Facts, recovery: &Recovery, view: &MembershipView) -> Decision
                 .to_owned(),
         ));
     }
+
     Decision::Act(Step::Latch(Latch::Recovered {
         epoch: view.epoch,
         at: facts.observed.now,
@@ -302,7 +326,7 @@ fn finish(facts: &Facts, recovery: &Recovery, view: &MembershipView) -> Decision
 }
 
 /// Restarts the pods that predate the recovery. The surviving member stops after all the others.
-fn restart_lives(facts: &Facts, recovery: &Recovery) -> Option<Decision> {
+fn restart_old_pods(facts: &Facts, recovery: &Recovery) -> Option<Decision> {
     let Seen::Known(slots) = &facts.observed.slots else {
         return Some(wait(
             facts,
@@ -310,12 +334,14 @@ fn restart_lives(facts: &Facts, recovery: &Recovery) -> Option<Decision> {
             "is waiting, because the pods could not be read".to_owned(),
         ));
     };
+
     let old = |epoch: Option<u64>| epoch.is_none_or(|epoch| epoch < recovery.new_epoch);
     let lives = slots.lives.iter();
     let mut old_lives: Vec<_> = lives
         .filter(|(_, life)| old(life.epoch) && !matches!(life.state, LifeState::Dead(_)))
         .collect();
     old_lives.sort_by_key(|(slot, _)| **slot == recovery.slot);
+
     for (slot, life) in &old_lives {
         let leaving = life.state == LifeState::Stopping;
         if !leaving {
@@ -332,17 +358,18 @@ fn restart_lives(facts: &Facts, recovery: &Recovery) -> Option<Decision> {
             }));
         }
     }
+
     // The surviving member stops last, so report the other pods that have yet to terminate first.
-    let (own, others): (Vec<_>, Vec<_>) = old_lives
+    let (surviving, others): (Vec<_>, Vec<_>) = old_lives
         .into_iter()
         .partition(|(slot, _)| **slot == recovery.slot);
-    let left = if recovery.force || others.is_empty() {
-        own
+    let awaited = if recovery.force || others.is_empty() {
+        surviving
     } else {
         others
     };
-    let left: Vec<String> = left.iter().map(|(_, life)| life.label.clone()).collect();
-    if !left.is_empty() {
+    let awaited: Vec<String> = awaited.iter().map(|(_, life)| life.label.clone()).collect();
+    if !awaited.is_empty() {
         return Some(wait(
             facts,
             recovery,
@@ -350,10 +377,13 @@ fn restart_lives(facts: &Facts, recovery: &Recovery) -> Option<Decision> {
                 "is waiting for these pods to terminate: {}. A pod on an unreachable node may \
                  still be serving. Delete the Node object once the node is powered off, or \
                  repeat the request with force=true",
-                left.join(", ")
+                awaited.join(", ")
             ),
         ));
     }
+
+    // No old pod is left to wait for. A local process that has exited does not restart
+    // automatically.
     match restart::decide(facts, &mut Vec::new()) {
         Decision::Act(step) => Some(Decision::Act(step)),
         _ => None,
@@ -361,10 +391,11 @@ fn restart_lives(facts: &Facts, recovery: &Recovery) -> Option<Decision> {
 }
 
 /// Tells the surviving member to start the new epoch as the only voter.
-fn tell(facts: &Facts, recovery: &Recovery, node: &NodeView) -> Decision {
+fn start_epoch(facts: &Facts, recovery: &Recovery, node: &NodeView) -> Decision {
     let Some(cluster_uuid) = facts.cluster() else {
         return Decision::Pass;
     };
+
     match &node.state {
         NodeState::Refusing {
             why: Refusing::Fenced,
@@ -406,16 +437,18 @@ pub fn has_lost_its_data(facts: &Facts, slot: Slot) -> bool {
 
 /// Returns whether a voter is certainly down, and a description for messages and for the record.
 pub fn what_is_known(facts: &Facts, slot: Slot, member: MemberId) -> (bool, String) {
-    let said = |out: bool, what: &str| {
+    let finding = |is_down: bool, what: &str| {
         (
-            out,
+            is_down,
             format!("Member {member} ({}): {what}", facts.pod(slot)),
         )
     };
+
+    // A node's own report is the best evidence.
     let node = facts.observed.nodes.get(&slot).and_then(Seen::known);
     match node.map(|node| (&node.state, node.log)) {
         Some((NodeState::Joined { .. }, log)) if facts.is_joined(slot, member) => {
-            return said(
+            return finding(
                 false,
                 &format!(
                     "it is running and has its data, up to entry {} of term {}",
@@ -423,9 +456,9 @@ pub fn what_is_known(facts: &Facts, slot: Slot, member: MemberId) -> (bool, Stri
                 ),
             );
         }
-        Some((NodeState::Unjoined, _)) => return said(true, "its data directory is empty"),
+        Some((NodeState::Unjoined, _)) => return finding(true, "its data directory is empty"),
         Some((NodeState::Joined { .. } | NodeState::Removed { .. }, _)) => {
-            return said(
+            return finding(
                 true,
                 "its data directory belongs to another or a former member",
             );
@@ -436,33 +469,36 @@ pub fn what_is_known(facts: &Facts, slot: Slot, member: MemberId) -> (bool, Stri
                 ..
             },
             _,
-        )) => return said(false, "it is repairing its data"),
+        )) => return finding(false, "it is repairing its data"),
         Some((NodeState::Refusing { message, .. }, _)) => {
-            return said(true, &format!("it is not participating: {message}"));
+            return finding(true, &format!("it is not participating: {message}"));
         }
         None => {}
     }
+
+    // The node did not respond, so only its volume and its pod can be examined.
     let runs = facts.is_occupied(slot);
     if !runs && facts.volume(slot) == Ok(None) {
-        return said(true, "its volume is missing");
+        return finding(true, "its volume is missing");
     }
     let Some(life) = facts.life(slot) else {
         let slots = facts.observed.slots.known();
         let refused = slots.and_then(|slots| slots.refused.as_deref());
         let refused = refused.map(|why| why.trim_end_matches('.'));
-        return said(false, refused.unwrap_or("it has not started yet"));
+        return finding(false, refused.unwrap_or("it has not started yet"));
     };
+
     let trouble = life.trouble.as_deref().unwrap_or("see its events");
     let trouble = trouble.trim_end_matches('.');
     match &life.state {
-        LifeState::Dead(death) => said(true, &format!("its process exited with {}", death.exit)),
-        LifeState::CrashLooping { exit, .. } => said(
+        LifeState::Dead(death) => finding(true, &format!("its process exited with {}", death.exit)),
+        LifeState::CrashLooping { exit, .. } => finding(
             true,
             &format!("its process keeps exiting, most recently with {exit}"),
         ),
-        LifeState::Pending(_) => said(true, &format!("it cannot be started: {trouble}")),
-        LifeState::Starting => said(false, "it is starting"),
-        LifeState::Stopping => said(false, "it is stopping"),
-        LifeState::Running => said(false, "it is running but not responding"),
+        LifeState::Pending(_) => finding(true, &format!("it cannot be started: {trouble}")),
+        LifeState::Starting => finding(false, "it is starting"),
+        LifeState::Stopping => finding(false, "it is stopping"),
+        LifeState::Running => finding(false, "it is running but not responding"),
     }
 }

@@ -31,13 +31,14 @@ pub fn evidence(facts: &Facts) -> Vec<Evidence> {
         .into_iter()
         .flat_map(|membership| &membership.members);
     let mut found: Vec<Evidence> = members
-        .filter_map(|(id, member)| about(facts, *id, member.slot?))
+        .filter_map(|(id, member)| evidence_for(facts, *id, member.slot?))
         .collect();
     found.sort_by_key(|evidence| evidence.slot);
     found
 }
 
-fn about(facts: &Facts, member: MemberId, slot: Slot) -> Option<Evidence> {
+/// Returns the first evidence that a member is lost, with the repair policy for that kind of loss.
+fn evidence_for(facts: &Facts, member: MemberId, slot: Slot) -> Option<Evidence> {
     let repair = &facts.desired.repair;
     let found = |what: String, policy: RepairPolicy| {
         Some(Evidence {
@@ -47,20 +48,24 @@ fn about(facts: &Facts, member: MemberId, slot: Slot) -> Option<Evidence> {
             replace: policy == RepairPolicy::Replace,
         })
     };
+
     if facts.desired.asks_to_replace(slot, member) {
         return found("a user requested it".to_owned(), RepairPolicy::Replace);
     }
+
     if let Some(what) = by_volume(facts, member, slot) {
         return found(what, repair.lost_volume);
     }
     if let Some((what, policy)) = by_node(facts, member, slot) {
         return found(what, policy);
     }
+
     let volume = facts.volume(slot).ok().flatten();
     if volume.is_some_and(|volume| volume.node_gone) {
         let what = "its volume is bound to a node that no longer exists";
         return found(what.to_owned(), repair.node_gone);
     }
+
     by_exits(facts, slot).and_then(|what| found(what, repair.crash_loop))
 }
 
@@ -77,6 +82,7 @@ fn by_volume(facts: &Facts, member: MemberId, slot: Slot) -> Option<String> {
     if facts.is_joined(slot, member) {
         return None;
     }
+
     let runs = facts.life(slot).map(|life| &life.state) == Some(&LifeState::Running);
     match volume.map(|volume| &volume.stamp) {
         None => (!runs).then(|| "its volume is missing".to_owned()),
@@ -90,6 +96,7 @@ fn by_volume(facts: &Facts, member: MemberId, slot: Slot) -> Option<String> {
     }
 }
 
+/// Returns why a member is lost if its node reports an empty, stale or former member's directory.
 fn by_node(facts: &Facts, member: MemberId, slot: Slot) -> Option<(String, RepairPolicy)> {
     let repair = &facts.desired.repair;
     match facts.node(slot)? {
@@ -115,7 +122,7 @@ fn by_node(facts: &Facts, member: MemberId, slot: Slot) -> Option<(String, Repai
 /// Returns why a member counts as lost if it is in a crash loop that OOM kills do not explain.
 fn by_exits(facts: &Facts, slot: Slot) -> Option<String> {
     let threshold = facts.desired.repair.crash_loop_threshold;
-    let (ends, exit) = match &facts.life(slot)?.state {
+    let (exits, exit) = match &facts.life(slot)?.state {
         LifeState::CrashLooping {
             restarts,
             exit,
@@ -124,8 +131,8 @@ fn by_exits(facts: &Facts, slot: Slot) -> Option<String> {
         LifeState::Dead(death) => (death.failures, &death.exit),
         _ => return None,
     };
-    (ends >= threshold)
-        .then(|| format!("its process exited {ends} times in a row, most recently with {exit}"))
+    (exits >= threshold)
+        .then(|| format!("its process exited {exits} times in a row, most recently with {exit}"))
 }
 
 /// Returns whether a lost voter must be replaced. Restartable operations yield to a replacement.
@@ -145,6 +152,7 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     if !facts.observed.record.is_bootstrapped() || facts.operation().is_some() {
         return Decision::Pass;
     }
+
     let mut reported = None;
     let lost = evidence(facts).into_iter();
     for lost in lost.filter(|lost| is_wanted(facts, lost)) {
@@ -154,30 +162,35 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
             what,
             replace,
         } = lost;
-        let place = format!("Member {member} ({})", facts.pod(slot));
+        let subject = format!("Member {member} ({})", facts.pod(slot));
+
+        // A member that is only reported must not keep a later one from being replaced.
         if !replace {
             let id = member.to_hex();
             let message = format!(
-                "{place} is lost: {what}. To replace it, annotate the cluster with \
+                "{subject} is lost: {what}. To replace it, annotate the cluster with \
                  {ANNOTATION_REPLACE_MEMBER}=ordinal={slot},id={id}."
             );
             reported.get_or_insert(note(Reason::MemberLost, message));
             continue;
         }
+
         if facts.voters.len() == 1 {
             // The only voter cannot be replaced before a scale-up, so let later rules run.
             let message = format!(
-                "{place} must be replaced, but it is the only voter: {what}. Raise spec.replicas \
+                "{subject} must be replaced, but it is the only voter: {what}. Raise spec.replicas \
                  to 3; it will be replaced once other members hold the data."
             );
             return Decision::Mention(note(Reason::MemberLost, message));
         }
+
         if let Err(refusal) = pass(CHOOSE_VICTIM, facts, member, verdicts) {
-            let message = format!("{place} must be replaced: {what}. {}", refusal.message);
+            let message = format!("{subject} must be replaced: {what}. {}", refusal.message);
             return Decision::Wait(note(refusal.reason, message));
         }
         return begin(facts, slot, member, what);
     }
+
     reported.map_or(Decision::Pass, Decision::Wait)
 }
 
@@ -198,6 +211,7 @@ pub(super) fn begin(facts: &Facts, slot: Slot, member: MemberId, evidence: Strin
     }))
 }
 
+/// Removes the old member, and then adds a new one at the same pod ordinal.
 pub(super) fn resume(
     facts: &Facts,
     operation: &Operation,
@@ -207,6 +221,8 @@ pub(super) fn resume(
     if facts.membership.is_some() && facts.member(replace.old_member).is_some() {
         return remove(facts, operation, replace, verdicts);
     }
+
+    // Without a membership, `newcomer::resume` only waits.
     let arrival = Arrival {
         operation,
         newcomer: &replace.newcomer,
@@ -237,9 +253,11 @@ fn remove(
         let message = format!("Cannot determine whether member {member} is lost.");
         return Decision::Wait(note(Reason::Unreachable, message));
     }
+
     if let Some(decision) = transfer(facts, operation, replace) {
         return decision;
     }
+
     let is_learner = facts
         .member(member)
         .is_some_and(|member| member.role == Role::Learner);

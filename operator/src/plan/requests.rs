@@ -4,13 +4,14 @@
 //!
 //! Finished requests are recorded and removed at a lower priority than the current operation, so
 //! they never disturb it. The rule for lost members executes replacements, and an operation handles
-//! its own abort. Leadership transfer runs after all other rules, because a rejected transfer is
-//! retried indefinitely and must not delay repairs.
+//! its own abort. Leadership transfer runs after the rules that repair or change the cluster,
+//! because a rejected transfer is retried indefinitely and must not delay them.
 
 use super::{Decision, Facts, Step, Verdict};
 use crate::desired::{Asks, Once, ReplaceRequest};
 use crate::ids::{MemberId, Slot};
 
+/// Records the result of a finished request. A later pass then removes its annotation.
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     for request in &facts.desired.once {
         if is_recorded(facts, request) {
@@ -22,6 +23,7 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
                 value: request.text.clone(),
             });
         }
+
         if let Some(result) = result(facts, request) {
             return Decision::Act(Step::NoteRequest {
                 annotation: request.annotation,
@@ -34,6 +36,7 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     Decision::Pass
 }
 
+/// Transfers leadership to the healthy voter that a pending request names.
 pub(super) fn lead(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let open = |request: &&Once| !is_recorded(facts, request);
     let wanted = facts.desired.once.iter().filter(open).find_map(|request| {
@@ -49,8 +52,12 @@ pub(super) fn lead(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
 
 /// Returns the member with this pod ordinal if it is a healthy voter.
 fn candidate(facts: &Facts, slot: Slot) -> Option<MemberId> {
-    let lives_there = |id: &&MemberId| facts.member(**id).is_some_and(|row| row.slot == Some(slot));
-    facts.healthy.iter().find(lives_there).copied()
+    let has_ordinal = |id: &&MemberId| {
+        facts
+            .member(**id)
+            .is_some_and(|view| view.slot == Some(slot))
+    };
+    facts.healthy.iter().find(has_ordinal).copied()
 }
 
 fn is_recorded(facts: &Facts, request: &Once) -> bool {
@@ -80,7 +87,7 @@ fn result(facts: &Facts, request: &Once) -> Option<String> {
             Some("No copies with that ID await adoption. Nothing was changed.".to_owned())
         }
         Asks::Replace(ReplaceRequest { slot, member }) => {
-            match facts.membership?.members.get(&member).map(|row| row.slot) {
+            match facts.membership?.members.get(&member).map(|view| view.slot) {
                 Some(Some(at)) if at == slot => None,
                 Some(_) => Some(format!(
                     "Member {member} does not belong to {}. Nothing was changed.",

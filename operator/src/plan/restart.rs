@@ -16,27 +16,31 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let Seen::Known(slots) = &facts.observed.slots else {
         return Decision::Pass;
     };
+
     let count = slots.count.unwrap_or(0);
     let mut waiting = None;
     for (slot, life) in slots.lives.range(..Slot(count)) {
         let LifeState::Dead(death) = &life.state else {
             continue;
         };
-        if !runs_on_its_own(facts, *slot) {
+        if !has_own_volume(facts, *slot) {
             continue;
         }
+
         if facts.observed.now >= death.since.plus(pause_ms(death)) {
             return Decision::Act(Step::RestartSlot {
                 slot: *slot,
                 uid: life.uid.clone(),
             });
         }
-        waiting.get_or_insert_with(|| ended(life, death));
+        // The backoff of one process must not delay the restart of another.
+        waiting.get_or_insert_with(|| await_backoff(life, death));
     }
+
     waiting.unwrap_or(Decision::Pass)
 }
 
-fn ended(life: &InstanceView, death: &Death) -> Decision {
+fn await_backoff(life: &InstanceView, death: &Death) -> Decision {
     let times = death.failures;
     Decision::Wait(note(
         Reason::CrashLooping,
@@ -63,16 +67,17 @@ fn pause_ms(death: &Death) -> i64 {
 ///
 /// A volume without a recorded owner also qualifies. Only its node can report whether it is empty,
 /// and a node that starts on foreign data does not change it.
-fn runs_on_its_own(facts: &Facts, slot: Slot) -> bool {
+fn has_own_volume(facts: &Facts, slot: Slot) -> bool {
     let Ok(Some(volume)) = facts.volume(slot) else {
         return false;
     };
     let Some(stamp) = &volume.stamp else {
         return !volume.deleting;
     };
+
     let newcomer = facts.operation().and_then(|operation| operation.newcomer());
     let ours = Some(stamp.cluster_uuid) == facts.cluster() && stamp.slot == slot;
-    let arrives = newcomer.is_some_and(|newcomer| newcomer.member == stamp.member);
-    let belongs = facts.membership.is_none() || facts.member(stamp.member).is_some() || arrives;
+    let is_joining = newcomer.is_some_and(|newcomer| newcomer.member == stamp.member);
+    let belongs = facts.membership.is_none() || facts.member(stamp.member).is_some() || is_joining;
     ours && belongs && !volume.deleting
 }

@@ -32,12 +32,14 @@ pub(super) fn data<'a>(
         _ if latch.from_backup => return Err(removed()),
         Bootstrap::New | Bootstrap::Adopt(_) => return Ok(Data::Empty),
     };
+
     let mode = mode(facts, wanted);
     let token = token(facts, mode)?;
     let Some(progress) = node.restore.as_ref().filter(|it| it.token == token) else {
         let slot = FIRST;
         return Ok(Data::Needs(Step::Restore { slot, token, mode }));
     };
+
     match progress.state {
         RestoreState::Restored if !wanted.follow => Ok(Data::Restored(progress)),
         RestoreState::Empty if wanted.allow_empty => Ok(Data::Empty),
@@ -74,9 +76,11 @@ fn removed() -> Note {
     )
 }
 
+/// Describes a restore or standby whose data cannot start the cluster yet.
 fn unfinished(facts: &Facts, wanted: Restore, progress: &RestoreView) -> Note {
     let pod = facts.pod(FIRST);
     let problem = progress.problem.as_ref().map(|it| it.trim_end_matches('.'));
+
     match (progress.state, problem) {
         (RestoreState::Following, None) if wanted.follow => note(
             Reason::Standby,
@@ -97,11 +101,11 @@ fn unfinished(facts: &Facts, wanted: Restore, progress: &RestoreView) -> Note {
             ),
         ),
         _ => {
-            let share = progress.percent.map(|it| format!(" ({it}%)"));
-            let share = share.unwrap_or_default();
+            let suffix = progress.percent.map(|percent| format!(" ({percent}%)"));
+            let suffix = suffix.unwrap_or_default();
             note(
                 Reason::Restoring,
-                format!("{pod} is restoring the backup{share}."),
+                format!("{pod} is restoring the backup{suffix}."),
             )
         }
     }
@@ -133,6 +137,7 @@ fn hibernate(facts: &Facts) -> Decision {
         let was = slots.count;
         return Decision::Act(Step::SetSlots { count, was });
     }
+
     Decision::Wait(match facts.is_occupied(FIRST) {
         true => note(
             Reason::Hibernating,
@@ -150,15 +155,17 @@ fn start_over(facts: &Facts, latch: &BootstrapRecord) -> Decision {
     let (Some(cluster), Ok(Some(volume))) = (facts.cluster(), facts.volume(FIRST)) else {
         return Decision::Pass;
     };
+
     let stamp = facts.stamp(cluster, FIRST, latch.member, latch.incarnation);
-    let is_foreign = volume.stamp.as_ref().is_some_and(|it| *it != stamp)
+    let is_foreign = volume.stamp.as_ref().is_some_and(|found| *found != stamp)
         || facts
             .node(FIRST)
-            .is_some_and(|it| *it != NodeState::Unjoined);
+            .is_some_and(|state| *state != NodeState::Unjoined);
     // Leave foreign data and a wrong StorageClass to the `bootstrap` rule.
     if is_foreign || (volume.never_provided && volume.other_class.is_some()) {
         return Decision::Pass;
     }
+
     let first = Newcomer {
         slot: FIRST,
         member: latch.member,

@@ -8,6 +8,7 @@ use crate::ids::{MemberId, Slot};
 use crate::observed::Role;
 use crate::record::{Operation, OperationKind, ScaleDown};
 
+/// Starts removing a voter if there are more than `spec.replicas`.
 pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     if is_due(facts) {
         begin(facts, verdicts)
@@ -21,16 +22,19 @@ pub(super) fn decide_out_of_range(facts: &Facts, verdicts: &mut Vec<Verdict>) ->
     begin(facts, verdicts)
 }
 
+/// Chooses a surplus voter, and records its removal if the others would keep a quorum.
 fn begin(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     if !facts.observed.record.is_bootstrapped() || facts.operation().is_some() {
         return Decision::Pass;
     }
+
     let Some((slot, victim)) = choose(facts) else {
         return Decision::Pass;
     };
     if let Err(note) = pass(CHOOSE_VICTIM, facts, victim, verdicts) {
         return Decision::Wait(note);
     }
+
     Decision::Act(Step::WriteIntent(Operation {
         id: facts.fresh_operation_id(),
         started_at: facts.observed.now,
@@ -72,8 +76,8 @@ fn surplus<'a>(facts: &'a Facts) -> impl Iterator<Item = (Slot, MemberId)> + 'a 
 fn choose(facts: &Facts) -> Option<(Slot, MemberId)> {
     let leader = facts.membership?.leader;
     surplus(facts).max_by_key(|(slot, id)| {
-        let dead = !facts.healthy.contains(id);
-        (dead, leader != Some(*id), *slot)
+        let is_unhealthy = !facts.healthy.contains(id);
+        (is_unhealthy, leader != Some(*id), *slot)
     })
 }
 
@@ -86,9 +90,11 @@ pub(super) fn resume(
     if facts.membership.is_none() {
         return Decision::Wait(unread(facts));
     }
+
     if facts.member(down.victim).is_some() {
         return remove(facts, operation, down, verdicts);
     }
+
     // A linearizable read shows that the member is removed, so clean up its pod and volume.
     match vacate(facts, down.slot, down.victim, Reason::ScalingDown) {
         Decision::Pass => end(operation, Outcome::Done),
@@ -109,9 +115,11 @@ fn remove(
         // The member has not been removed yet, so the scale-down can simply be dropped.
         return end(operation, Outcome::Aborted);
     }
+
     if let Some(decision) = transfer(facts, operation, down) {
         return decision;
     }
+
     let expected = facts.config_index();
     match pass(REMOVE_VOTER, facts, down.victim, verdicts) {
         Ok(()) => Decision::Act(Step::MemberRemove {
@@ -126,14 +134,16 @@ fn remove(
 /// removed instead, or if a lost member must be replaced first. Otherwise waits.
 fn give_way(facts: &Facts, operation: &Operation, down: &ScaleDown, note: Note) -> Decision {
     let other = choose(facts).filter(|(_, id)| *id != down.victim);
-    let better =
+    let other_is_removable =
         other.is_some_and(|(_, id)| pass(CHOOSE_VICTIM, facts, id, &mut Vec::new()).is_ok());
-    if note.reason == Reason::WouldLoseQuorum && (better || replace::is_due(facts)) {
+    if note.reason == Reason::WouldLoseQuorum && (other_is_removable || replace::is_due(facts)) {
         return end(operation, Outcome::Aborted);
     }
     Decision::Wait(note)
 }
 
+/// Moves leadership from any surplus voter to a healthy one that stays. Returns `None` if the
+/// removal can continue.
 fn transfer(facts: &Facts, operation: &Operation, down: &ScaleDown) -> Option<Decision> {
     let leader = facts.membership?.leader?;
     let is_surplus = |id: MemberId| {
@@ -143,13 +153,15 @@ fn transfer(facts: &Facts, operation: &Operation, down: &ScaleDown) -> Option<De
     if !is_surplus(leader) {
         return None;
     }
+
     let stays = |id: &&MemberId| {
-        let has_place = facts
+        let has_ordinal = facts
             .member(**id)
             .is_some_and(|member| member.slot.is_some());
-        **id != leader && has_place && !is_surplus(**id)
+        **id != leader && has_ordinal && !is_surplus(**id)
     };
     let to = *facts.healthy.iter().find(stays)?;
+
     hand_over(facts, leader, to, down.transfer, |transfer| Operation {
         kind: OperationKind::ScaleDown(ScaleDown {
             transfer: Some(transfer),

@@ -15,6 +15,7 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     if facts.membership.is_none() {
         return Decision::Wait(unread(facts));
     }
+
     if facts.voters_in_range() >= facts.desired.replicas {
         return Decision::Pass;
     }
@@ -22,20 +23,26 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     let Some(slot) = slots.find(|slot| facts.member_in(*slot).is_none()) else {
         return Decision::Pass;
     };
+
     // Members are added before any is stopped, unless the last attempt has failed.
     if facts.observed.record.backoff.is_some() && update::may_precede(facts, slot) {
         return Decision::Pass;
     }
+
+    // A backoff without attempts only made way for another change, so it ends early once all voters
+    // are healthy.
     if let Some(backoff) = &facts.observed.record.backoff
         && facts.observed.now < backoff.until
         && (backoff.attempts > 0 || facts.healthy != facts.voters)
     {
         return Decision::Wait(note(Reason::LearnerStuck, backoff.message.clone()));
     }
+
     let member = facts.observed.entropy.member_id;
     if let Err(note) = pass(ADD_LEARNER, facts, member, verdicts) {
         return Decision::Wait(note);
     }
+
     Decision::Act(Step::WriteIntent(Operation {
         id: facts.fresh_operation_id(),
         started_at: facts.observed.now,
@@ -72,6 +79,7 @@ fn unwanted(facts: &Facts, up: &ScaleUp) -> Option<Abort> {
     if newcomer.slot.0 >= facts.desired.replicas {
         return Some(Abort::Reverted);
     }
+
     let is_added = facts.member(newcomer.member).is_some();
     let is_in_the_way = (!is_added && replace::is_due(facts)) || displaces(facts, newcomer.slot);
     is_in_the_way.then_some(Abort::MadeWay)
@@ -95,6 +103,7 @@ pub(super) fn promote(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     if facts.operation().is_some() || facts.voters_in_range() >= facts.desired.replicas {
         return Decision::Pass;
     }
+
     let ready = facts.learners.iter().copied().find(|id| {
         let member = facts.member(*id);
         member.is_some_and(|member| {

@@ -11,24 +11,29 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     if !facts.observed.record.is_bootstrapped() {
         return Decision::Pass;
     }
-    let answers = facts.observed.nodes.iter();
-    let mut late = answers.filter_map(|(slot, seen)| {
+
+    let nodes = facts.observed.nodes.iter();
+    let mut notes = nodes.filter_map(|(slot, seen)| {
         let label = &facts.life(*slot)?.label;
-        awaited(label, seen.known()?, &facts.observed.settings)
+        not_loaded(label, seen.known()?, &facts.observed.settings)
     });
-    match late.next() {
+
+    // A member that rejects the settings is reported before one that only needs time.
+    match notes.next() {
         Some(first) => {
-            Decision::Mention(late.find(|note| note.reason.is_refusal()).unwrap_or(first))
+            Decision::Mention(notes.find(|note| note.reason.is_refusal()).unwrap_or(first))
         }
         None => Decision::Pass,
     }
 }
 
-fn awaited(label: &str, node: &NodeView, wanted: &str) -> Option<Note> {
+/// Returns why a node does not use the settings with the digest `wanted`, or `None` if it does.
+fn not_loaded(label: &str, node: &NodeView, wanted: &str) -> Option<Note> {
     let settings = &node.settings;
     if settings.digest.as_deref() == Some(wanted) {
         return None;
     }
+
     if let Some(problem) = &settings.problem {
         let text = format!(
             "{label} keeps its previous settings, because it cannot use the new ones: {problem}. \
@@ -36,6 +41,7 @@ fn awaited(label: &str, node: &NodeView, wanted: &str) -> Option<Note> {
         );
         return Some(note(Reason::SettingsRefused, text));
     }
+
     let text = match settings.digest {
         Some(_) => format!(
             "{label} has not loaded the latest settings yet. This takes up to two minutes and \

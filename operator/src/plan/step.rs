@@ -261,6 +261,7 @@ pub enum Latch {
 }
 
 impl Latch {
+    /// Writes this fact into the record.
     fn apply(&self, record: &mut Record) {
         match self {
             Latch::Identity {

@@ -25,12 +25,16 @@ pub(super) fn template(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
         .observed
         .slots
         .known()
-        .is_some_and(|it| it.other_class);
+        .is_some_and(|slots| slots.other_class);
     // The new StatefulSet would get the pod template of the spec.
     let is_due = is_due && !limits::holds_template(facts);
+
     let operation = facts.operation().map(|operation| &operation.kind);
-    let is_asleep = matches!(operation, Some(OperationKind::Hibernate(_)));
-    if is_due && !is_asleep && facts.membership.is_some() && facts.observed.record.is_bootstrapped()
+    let is_hibernating = matches!(operation, Some(OperationKind::Hibernate(_)));
+    if is_due
+        && !is_hibernating
+        && facts.membership.is_some()
+        && facts.observed.record.is_bootstrapped()
     {
         return Decision::Act(Step::OrphanSlots);
     }
@@ -44,21 +48,27 @@ fn other_class<'a>(facts: &Facts<'a>, member: &MemberView) -> Option<(Slot, &'a 
 
 /// Returns whether a member's volume can move to the spec's StorageClass, with all voters healthy.
 pub(super) fn may_move(facts: &Facts, member: MemberId) -> bool {
-    let class = facts.member(member).and_then(|it| other_class(facts, it));
+    let class = facts
+        .member(member)
+        .and_then(|view| other_class(facts, view));
     class.is_some_and(|(_, class)| class.obstacle.is_none()) && facts.healthy == facts.voters
 }
 
+/// Starts replacing the next member whose volume has another StorageClass than the spec.
 pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     let is_free = facts.observed.record.is_bootstrapped() && facts.operation().is_none();
     let Some(membership) = facts.membership.filter(|_| is_free) else {
         return Decision::Pass;
     };
+
+    // Followers go first, from the highest ordinal down.
     let members = membership.members.iter();
     let due = members.filter_map(|(id, member)| Some((*id, other_class(facts, member)?)));
     let next = due.max_by_key(|(id, (slot, _))| (membership.leader != Some(*id), *slot));
     let Some((member, (slot, class))) = next else {
         return Decision::Pass;
     };
+
     let pod = facts.pod(slot);
     let wanted = &class.wanted;
     let only_member = (facts.voters.len() == 1).then_some(
@@ -68,11 +78,13 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
         let message = format!("{pod} cannot move to StorageClass {wanted}: {why}.");
         return Decision::Mention(note(Reason::StorageClassBlocked, message));
     }
+
     if let Some(other) = unsettled(facts) {
         let message =
             format!("Waiting for {other} to be ready before {pod} moves to StorageClass {wanted}.");
         return Decision::Mention(note(Reason::ChangingStorageClass, message));
     }
+
     match pass(CHOOSE_VICTIM, facts, member, verdicts) {
         Ok(()) => replace::begin(facts, slot, member, format!("{MOVE} {wanted}")),
         Err(note) => Decision::Wait(note),

@@ -32,6 +32,7 @@ pub(super) fn finish(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let (Some(wanted), Some(status)) = (&facts.desired.switch, current(facts)) else {
         return Decision::Pass;
     };
+
     let is_requested = wanted.finish.is_some() && wanted.finish != status.observed_finish;
     match status.stage.as_str() {
         "Mirroring" if is_requested => Decision::Act(Step::FinishSwitch(wanted.clone())),
@@ -59,6 +60,7 @@ pub(super) fn forget(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
 /// Explains why any rule's step must wait for the switch.
 pub(super) fn hold(facts: &Facts, step: &Step) -> Option<Note> {
     let view = facts.observed.switch.as_ref()?;
+
     let stops_all = match step {
         Step::DeleteSlots => true,
         Step::WriteIntent(intent) => {
@@ -66,11 +68,15 @@ pub(super) fn hold(facts: &Facts, step: &Step) -> Option<Note> {
         }
         _ => false,
     };
+
     // The new objects have neither the flags nor the egress rule with which members guard the
     // fence.
     let drops_etcd = matches!(step, Step::EnsureObject { .. })
         && facts.desired.switch.is_none()
         && facts.membership.is_some();
+
+    // If this pass could not read the stage, a requested attempt may have started since the last
+    // read.
     let finish = facts
         .desired
         .switch
@@ -80,6 +86,7 @@ pub(super) fn hold(facts: &Facts, step: &Step) -> Option<Note> {
         && finish.is_some()
         && finish != view.status.observed_finish;
     let is_running = view.status.has_running_attempt();
+
     let message = if stops_all && !view.is_current && (is_running || may_have_begun) {
         "The members keep running, because the switch's attempt may have fenced etcd. Restore or \
          recover their quorum. If the KvCluster is being deleted, you can instead check etcd's \

@@ -16,11 +16,12 @@ pub(super) fn hand_over(
     from: MemberId,
     to: MemberId,
     last: Option<TransferAttempt>,
-    written: impl FnOnce(TransferAttempt) -> Operation,
+    with_attempt: impl FnOnce(TransferAttempt) -> Operation,
 ) -> Option<Decision> {
     let term = facts.membership?.term;
     let now = facts.observed.now;
     let required = facts.voters.len() == 2;
+
     let attempt = last.filter(|attempt| attempt.term == term);
     match attempt {
         Some(attempt) if now < attempt.at.plus(TRANSFER_MS) => {
@@ -29,7 +30,7 @@ pub(super) fn hand_over(
         Some(attempt) if !required || now < attempt.at.plus(TRANSFER_AGAIN_MS) => None,
         _ => {
             let attempt = TransferAttempt { term, at: now };
-            Some(Decision::Act(Step::WriteIntent(written(attempt))))
+            Some(Decision::Act(Step::WriteIntent(with_attempt(attempt))))
         }
     }
 }

@@ -30,6 +30,7 @@ pub(super) fn broken(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     if facts.desired.manual_update {
         return Decision::Pass;
     }
+
     let count = slots.count.unwrap_or(0);
     let lives = slots.lives.range(..Slot(count));
     let due = lives.filter(|(slot, life)| life.outdated && !serves(facts, **slot, life));
@@ -37,6 +38,8 @@ pub(super) fn broken(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let Some((rank, slot, life)) = ranked.min_by_key(|(rank, slot, _)| (*rank, *slot)) else {
         return Decision::Pass;
     };
+
+    // Look for a pod that is missing, or that has the latest template and fails to run.
     let unproven = (0..count).map(Slot).find(|slot| {
         let life = slots.lives.get(slot);
         !life.is_some_and(|life| life.outdated || !fails_to_run(life))
@@ -44,6 +47,7 @@ pub(super) fn broken(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     if let (Some(unproven), true) = (unproven, rank > DEAD) {
         return Decision::Mention(unproven_template(facts, unproven, life));
     }
+
     let mut lives = slots.lives.range(..Slot(count)).map(|(_, life)| life);
     if let (Some(other), true) = (lives.find(|life| is_restarting(life)), rank > DEAD) {
         let other = &other.label;
@@ -51,6 +55,7 @@ pub(super) fn broken(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
         let message = format!("Waiting for {other} to restart before {next} is updated.");
         return Decision::Mention(note(Reason::Updating, message));
     }
+
     Decision::Act(Step::StopSlot {
         slot,
         uid: life.uid.clone(),
@@ -69,14 +74,14 @@ fn fails_to_run(life: &InstanceView) -> bool {
     !matches!(life.state, LifeState::Running | LifeState::Stopping) && !is_restarting(life)
 }
 
-fn unproven_template(facts: &Facts, slot: Slot, runs: &InstanceView) -> super::Note {
+fn unproven_template(facts: &Facts, slot: Slot, outdated: &InstanceView) -> super::Note {
     let trouble = facts.life(slot).and_then(|life| life.trouble.as_ref());
     let trouble = trouble.map_or_else(String::new, |trouble| format!(" ({trouble})"));
     let message = format!(
         "{} fails to run with the latest template{trouble}, so {} keeps its current one. Correct \
          the spec; the update then continues automatically.",
         facts.pod(slot),
-        runs.label
+        outdated.label
     );
     note(Reason::UpdateStalled, message)
 }
@@ -147,11 +152,13 @@ pub(super) fn may_precede(facts: &Facts, slot: Slot) -> bool {
     keeps_quorum && is_removable && is_due(facts)
 }
 
+/// Starts a rolling update if a voter runs an outdated template.
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
-    let free = facts.observed.record.is_bootstrapped() && facts.operation().is_none();
-    let (true, Some(revision)) = (free && is_due(facts), revision(facts)) else {
+    let is_free = facts.observed.record.is_bootstrapped() && facts.operation().is_none();
+    let (true, Some(revision)) = (is_free && is_due(facts), revision(facts)) else {
         return Decision::Pass;
     };
+
     Decision::Act(Step::WriteIntent(Operation {
         id: facts.fresh_operation_id(),
         started_at: facts.observed.now,
@@ -164,13 +171,14 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     }))
 }
 
-fn rewritten(operation: &Operation, update: Update) -> Decision {
+fn write_update(operation: &Operation, update: Update) -> Decision {
     Decision::Act(Step::WriteIntent(Operation {
         kind: OperationKind::Update(update),
         ..operation.clone()
     }))
 }
 
+/// Continues a rolling update: waits for every updated voter to settle, and then restarts the next.
 pub(super) fn resume(
     facts: &Facts,
     operation: &Operation,
@@ -180,18 +188,21 @@ pub(super) fn resume(
     let Some(membership) = facts.membership else {
         return Decision::Wait(unread(facts));
     };
+
     // An update changes no membership, so aborting is safe. A replacement has priority, and the
     // update restarts automatically.
     if facts.desired.manual_update || replace::is_due(facts) || limits::holds_update(facts) {
         return end(operation, Outcome::Aborted);
     }
+
     let Some(revision) = revision(facts) else {
         let message = "Waiting for the StatefulSet controller to process the latest template.";
         return Decision::Wait(note(Reason::Updating, message));
     };
+    // The template has changed again, so the recorded progress no longer applies.
     if *revision != update.revision {
         let revision = revision.clone();
-        return rewritten(
+        return write_update(
             operation,
             Update {
                 revision,
@@ -201,16 +212,20 @@ pub(super) fn resume(
             },
         );
     }
+
+    // No voter is stopped while another one is stopping, or is updated but not settled.
     let voters = voters(facts);
-    let due = |life: &Option<&InstanceView>| life.is_some_and(|life| life.outdated);
+    let is_outdated = |life: &Option<&InstanceView>| life.is_some_and(|life| life.outdated);
     for (slot, id, life) in &voters {
         // A user's own Service may select the role label, so it must not lag behind the update.
-        let begun = life.is_some_and(|life| !life.outdated && life.state == LifeState::Running);
-        if begun && let Some(decision) = label(facts, *slot, Role::Voter) {
+        let runs_updated =
+            life.is_some_and(|life| !life.outdated && life.state == LifeState::Running);
+        if runs_updated && let Some(decision) = label(facts, *slot, Role::Voter) {
             return decision;
         }
+
         let leaving = life.is_some_and(|life| life.state == LifeState::Stopping);
-        let settled = due(life) || life.is_some_and(|life| is_settled(facts, *id, life));
+        let settled = is_outdated(life) || life.is_some_and(|life| is_settled(facts, *id, life));
         if !settled && is_given_up(facts, update, *slot) {
             return end(operation, Outcome::Aborted);
         }
@@ -218,7 +233,8 @@ pub(super) fn resume(
             return Decision::Wait(waiting_for(facts, update, *slot, *life));
         }
     }
-    let due = voters.iter().filter(|(_, _, life)| due(life));
+
+    let due = voters.iter().filter(|(_, _, life)| is_outdated(life));
     // Unready pods go first, because they use up the disruption budget. Then update followers from
     // the highest ordinal down, and the leader last.
     let next = due.max_by_key(|(slot, id, life)| {
@@ -228,6 +244,7 @@ pub(super) fn resume(
     let Some((slot, id, Some(life))) = next else {
         return end(operation, Outcome::Done);
     };
+
     if membership.leader == Some(*id)
         && let Some(decision) = transfer(facts, operation, update, *id)
     {
@@ -268,6 +285,7 @@ fn stop(
     if let Err(note) = pass(STOP, facts, id, verdicts) {
         return Decision::Wait(note);
     }
+
     let recorded = update
         .at
         .as_ref()
@@ -278,7 +296,7 @@ fn stop(
             life: life.uid.clone(),
             deadline: facts.observed.now.plus(facts.desired.progress_deadline_ms),
         });
-        return rewritten(
+        return write_update(
             operation,
             Update {
                 at,
@@ -286,6 +304,7 @@ fn stop(
             },
         );
     }
+
     // A disruption budget can reject the stop indefinitely, which must not hold up these rules.
     for rule in [certificates::decide, objects::decide] {
         if let Decision::Act(step) = rule(facts, verdicts)
@@ -294,6 +313,7 @@ fn stop(
             return Decision::Act(step);
         }
     }
+
     // With one or two voters, any stop loses the quorum, so skip the `CanStop` check.
     let asking = (facts.voters.len() > 2).then_some(id);
     Decision::Act(Step::StopSlot {
@@ -317,6 +337,7 @@ fn transfer(
         **id != leader && life.is_some_and(|life| !life.outdated)
     };
     let to = *facts.healthy.iter().find(up_to_date)?;
+
     let term = facts.membership?.term;
     let now = facts.observed.now;
     let attempt = update.transfer.filter(|attempt| attempt.term == term);
@@ -325,7 +346,7 @@ fn transfer(
             Some(Decision::Act(Step::TransferLeader { from: leader, to }))
         }
         _ if update.transfers >= TRANSFERS_MAX => None,
-        _ => Some(rewritten(
+        _ => Some(write_update(
             operation,
             Update {
                 transfer: Some(TransferAttempt { term, at: now }),
@@ -343,18 +364,20 @@ fn waiting_for(
     slot: Slot,
     life: Option<&InstanceView>,
 ) -> super::Note {
-    let what = life.map_or_else(|| facts.pod(slot), |life| life.label.clone());
+    let pod = life.map_or_else(|| facts.pod(slot), |life| life.label.clone());
     let trouble = life.and_then(|life| life.trouble.as_ref());
     let trouble = trouble.map_or_else(String::new, |trouble| format!(" ({trouble})"));
+
     if is_late(facts, update) {
         let message = format!(
-            "{what} was restarted and is not serving{trouble}. No other member will be stopped. \
+            "{pod} was restarted and is not serving{trouble}. No other member will be stopped. \
              Check its log and correct the spec; the update then continues automatically."
         );
         return note(Reason::UpdateStalled, message);
     }
+
     note(
         Reason::Updating,
-        format!("Waiting for {what} to be ready{trouble}."),
+        format!("Waiting for {pod} to be ready{trouble}."),
     )
 }

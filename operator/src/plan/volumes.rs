@@ -31,6 +31,7 @@ pub(super) fn fresh(
             ));
         }
     };
+
     match volume {
         None => Decision::Act(Step::EnsureVolume {
             stamp: wanted,
@@ -69,9 +70,9 @@ fn mounted(facts: &Facts, slot: Slot, volume: &VolumeView) -> Decision {
     let Some(life) = facts.life(slot) else {
         return Decision::Pass;
     };
-    let elsewhere = life.volume.as_ref().is_some_and(|held| *held != volume.uid);
+    let uses_other_volume = life.volume.as_ref().is_some_and(|held| *held != volume.uid);
     let leaving = matches!(life.state, LifeState::Stopping | LifeState::Dead(_));
-    if (elsewhere || is_orphaned(life)) && !leaving {
+    if (uses_other_volume || is_stuck_without_volume(life)) && !leaving {
         return Decision::Act(restart(slot, life));
     }
     Decision::Pass
@@ -79,7 +80,7 @@ fn mounted(facts: &Facts, slot: Slot, volume: &VolumeView) -> Decision {
 
 /// A pod that was created while its PVC was being deleted stays pending until it is recreated
 /// (kubernetes/kubernetes#74374).
-fn is_orphaned(life: &InstanceView) -> bool {
+fn is_stuck_without_volume(life: &InstanceView) -> bool {
     life.state == LifeState::Pending(Pending::VolumeMissing)
 }
 
@@ -104,6 +105,8 @@ fn displace(
     let Some(stamp) = &volume.stamp else {
         return claim_unstamped(facts, wanted, volume, condemned, reason);
     };
+
+    // A current member's volume is kept, unless that member also has one at its own ordinal.
     let home = facts
         .volume(stamp.slot)
         .ok()
@@ -121,6 +124,8 @@ fn displace(
             ),
         ));
     }
+
+    // A retained volume is reused, unless it is the lost one that is being replaced.
     let is_kept = facts.desired.when_scaled == VolumePolicy::Retain
         && stamp.slot == slot
         && condemned != Some(&uid);
@@ -130,6 +135,7 @@ fn displace(
             adopt: Some(uid),
         });
     }
+
     Decision::Act(Step::DeleteVolume { slot, uid })
 }
 
@@ -146,10 +152,12 @@ fn claim_unstamped(
     if condemned == Some(&uid) {
         return Decision::Act(Step::DeleteVolume { slot, uid });
     }
-    let on_it = facts
+
+    // A node's report describes this volume only if its pod has mounted it.
+    let uses_volume = facts
         .life(slot)
         .is_some_and(|life| life.volume.as_ref() == Some(&uid));
-    match facts.node(slot).filter(|_| on_it) {
+    match facts.node(slot).filter(|_| uses_volume) {
         Some(NodeState::Unjoined) => {
             return Decision::Act(Step::EnsureVolume {
                 stamp: wanted,
@@ -174,14 +182,18 @@ fn claim_unstamped(
             if let Some(step) = raise_to(facts, slot) {
                 return Decision::Act(step);
             }
-            if let Some(life) = facts.life(slot).filter(|life| is_orphaned(life)) {
+            if let Some(life) = facts
+                .life(slot)
+                .filter(|life| is_stuck_without_volume(life))
+            {
                 return Decision::Act(restart(slot, life));
             }
         }
     }
+
     let claim = facts.claim(slot, volume);
     // The StatefulSet controller often recreates a PVC before the operator does (H68).
-    if !on_it || facts.node(slot).is_none() {
+    if !uses_volume || facts.node(slot).is_none() {
         let pod = facts.pod(slot);
         let message =
             format!("{claim} has no owner yet. Waiting for {pod} to report whether it is empty.");
