@@ -49,12 +49,15 @@ impl Call<'_> {
     pub async fn bootstrap(self, bootstrap: Bootstrap) -> Result<bool, AdminError> {
         let service = &self.client.service;
         let already = service.is_member(bootstrap.cluster_uuid, bootstrap.member_id);
+
+        // During a switch, the first member is seeded from etcd, in the background.
         if let Some(switcher) = service.switcher()
             && service.member().phase == Phase::Unjoined
         {
             switcher.request_seed(bootstrap);
             return Ok(false);
         }
+
         service.discard_restore().await?;
         service.handle.bootstrap(bootstrap).await?;
         Ok(already)
@@ -97,26 +100,28 @@ impl Call<'_> {
             learner: true,
             expected: Some(expected),
         };
-        let done = |view: &MembershipView| {
+        let is_in_effect = |view: &MembershipView| {
             let member = view.member(id);
-            member.is_some_and(|member| same(&member.peer_urls, &peer_urls))
+            member.is_some_and(|member| same_urls(&member.peer_urls, &peer_urls))
         };
-        self.changed(add, done).await
+        self.change_idempotently(add, is_in_effect).await
     }
 
     /// Makes a learner a voter if the membership is still the `expected` one.
     pub async fn promote_learner(self, id: u64, expected: u64) -> Result<Changed, AdminError> {
         let expected = Some(expected);
-        let done = |view: &MembershipView| view.member(id).is_some_and(|member| !member.learner);
+        let is_in_effect =
+            |view: &MembershipView| view.member(id).is_some_and(|member| !member.learner);
         let promote = MemberChange::Promote { id, expected };
-        self.changed(promote, done).await
+        self.change_idempotently(promote, is_in_effect).await
     }
 
     /// Removes a member permanently if the membership is still the `expected` one.
     pub async fn remove_member(self, id: u64, expected: u64) -> Result<Changed, AdminError> {
         let expected = Some(expected);
         let remove = MemberChange::Remove { id, expected };
-        self.changed(remove, |view| view.member(id).is_none()).await
+        self.change_idempotently(remove, |view| view.member(id).is_none())
+            .await
     }
 
     /// Transfers leadership to `to`, or to the best voter. Returns the new leader's ID.
@@ -128,6 +133,8 @@ impl Call<'_> {
     pub async fn can_stop(self, id: u64) -> Result<StopVerdict, AdminError> {
         let service = &self.client.service;
         let verdict = service.handle.can_stop(id).await?;
+
+        // The member has decided. These counts only explain its verdict to the caller.
         let view = service.handle.membership(false).await?;
         let voters = || view.members.iter().filter(|member| !member.learner);
         let others = voters().filter(|member| member.id != id);
@@ -141,12 +148,12 @@ impl Call<'_> {
         })
     }
 
-    /// Changes the membership. A rejection counts as success if `done` finds the change in effect,
+    /// Changes the membership. A rejection counts as success if the change `is_in_effect`,
     /// because a caller that lost the response retries with an outdated `expected` index.
-    async fn changed(
+    async fn change_idempotently(
         self,
         change: MemberChange,
-        done: impl Fn(&MembershipView) -> bool,
+        is_in_effect: impl Fn(&MembershipView) -> bool,
     ) -> Result<Changed, AdminError> {
         let changed = |view: MembershipView, already| Changed {
             config_index: view.index,
@@ -156,6 +163,9 @@ impl Call<'_> {
             Ok(view) => return Ok(changed(view, false)),
             Err(error) => error,
         };
+
+        // A repeated change fails with one of these errors. The membership is read linearizably,
+        // because this member may not have applied the earlier call yet.
         let may_be_done = matches!(
             error,
             AdminError::ConfigChanged { .. }
@@ -166,7 +176,7 @@ impl Call<'_> {
         );
         if may_be_done
             && let Ok(view) = self.membership(true).await
-            && done(&view)
+            && is_in_effect(&view)
         {
             return Ok(changed(view, true));
         }
@@ -184,7 +194,7 @@ impl Service {
     pub fn damage_report(&self) -> String {
         self.handle
             .damage()
-            .map(|it| it.report.clone())
+            .map(|damage| damage.report.clone())
             .unwrap_or_default()
     }
 
@@ -214,9 +224,12 @@ impl Service {
                 db_size_bytes: stored.map_or(0, |stored| stored.size_bytes),
             };
         }
+
         let Some(peer) = view.peers.iter().find(|peer| peer.id == id) else {
             return MemberHealth::default();
         };
+
+        // If neither the last contact nor the progress is known, only the connection counts.
         let last_contact_ms = peer
             .last_contact
             .map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
@@ -224,6 +237,7 @@ impl Service {
             .map_or(peer.matched.is_none() && peer.connected, |age_ms| {
                 age_ms <= self.config.contact_ms_max
             });
+
         MemberHealth {
             healthy: in_contact && !peer.snapshotting && !peer.repairing,
             matched: peer.matched.unwrap_or(0),
@@ -233,6 +247,6 @@ impl Service {
     }
 }
 
-fn same(left: &[String], right: &[String]) -> bool {
+fn same_urls(left: &[String], right: &[String]) -> bool {
     left.len() == right.len() && left.iter().all(|url| right.contains(url))
 }

@@ -46,6 +46,7 @@ impl Service {
             let text = "bcrypt: password length exceeds 72 bytes";
             return Err(Status::new(Code::Unknown, text));
         }
+
         let cost = self.config.bcrypt_cost;
         let salt = self.random(|random| random as u8);
         Ok(move || match bcrypt::hash_with_salt(plain, cost, salt) {
@@ -95,11 +96,14 @@ impl Client {
         if let Some(jwt) = &service.config.jwt {
             return jwt.verify(token, service.unix_ms());
         }
+
+        // This member may not have applied the login yet, if another member has served it.
         let (secret, index) = token.split_once('.')?;
         if index.parse::<u64>().ok()? > service.member().applied {
             service.started().await.ok()?;
             service.handle.read_barrier().await.ok()?;
         }
+
         // A session only names the user. Its permissions come from the state that is served.
         service
             .handle
@@ -107,6 +111,7 @@ impl Client {
             .session(&Sha256::digest(secret).into(), service.now_ms())
     }
 
+    /// Runs CPU-heavy `work` on a blocking thread, when it is this client's turn for hashing.
     pub(super) async fn hashing<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -130,29 +135,31 @@ impl Call<'_> {
         token.map_err(|error| self.resumable(error))
     }
 
+    /// Verifies the password against the current auth state, and issues a JWT or a simple token.
     async fn log_in(self, user: &str, password: String) -> Result<(Revision, String), Status> {
-        let _room = self.enter(Request::Authenticate).await?;
+        let _entered = self.enter(Request::Authenticate).await?;
         let reader = self.client.fresh_reader(Request::Authenticate).await?;
         // An activation changes the users before the keyspace, so read them in the other order.
         let keyspaces = reader.keyspaces();
         let auth = reader.auth();
         drop(reader);
+
         if !auth.status.enabled {
             return Err(errors::AUTH_NOT_ENABLED);
         }
         if !self.client.service.config.takes_passwords {
             return Err(errors::AUTHENTICATION_FAILED);
         }
+
         // The source of a move redirects its clients before the target has their users.
         let awaits_user = keyspaces.awaits_user(&auth, user);
-        let hash = match auth.user(user).map(|known| known.hash.clone()) {
+        let hash = match auth.user(user).map(|account| account.hash.clone()) {
             Ok(None) | Err(_) if awaits_user => return Err(errors::KEYSPACE_MOVING),
             hash => hash.or(Err(errors::AUTHENTICATION_FAILED))?,
         };
-        let Some(hash) = hash else {
-            let text = "auth: authentication failed, password was given for no password user";
-            return Err(Status::new(Code::Unknown, text));
-        };
+        let hash = hash.ok_or(errors::NO_PASSWORD)?;
+
+        // The check waits in the queue of the claimed user, whose identity is not proven yet.
         let claimed = Caller {
             identity: Identity::User(user.into()),
             address: None,
@@ -167,16 +174,20 @@ impl Call<'_> {
                 false => errors::AUTHENTICATION_FAILED,
             });
         }
+
+        // The identity is proven, so the connection is charged to this user from now on.
         let service = &self.client.service;
         service
             .admission
             .accounts
             .assign(&self.client.shares.party, name);
+
         // Bind the token to the auth revision read above, so a concurrent password change voids it.
         let credentials = Credentials {
             user: user.into(),
             revision: Some(auth.status.revision),
         };
+
         if let Some(jwt) = service.config.jwt.clone() {
             let unix_ms = service.unix_ms();
             let token = self
@@ -187,12 +198,14 @@ impl Call<'_> {
             let token = token.ok_or_else(|| Status::new(Code::Unknown, text))?;
             return Ok((service.reader()?.revision(), token));
         }
+
+        // In a storm of logins, a user's logins share the cell, and thus one session.
         let ttl_ms = service.config.token_ttl_ms;
-        let token = service
+        let token_cell = service
             .logins
             .lock()
             .token(&credentials, ttl_ms, service.now_ms());
-        let token = token
+        let token = token_cell
             .get_or_try_init(|| self.open_session(credentials))
             .await?;
         Ok((service.reader()?.revision(), token.clone()))
@@ -207,6 +220,7 @@ impl Call<'_> {
             credentials,
             ttl_ms: service.config.token_ttl_ms,
         };
+
         match propose(self.client, Op::Login(login)).await? {
             // The sign makes etcd reject the token immediately. Otherwise, an etcd that replaces
             // this cluster would first wait for that index. Earlier versions accept the sign.
@@ -217,27 +231,27 @@ impl Call<'_> {
 
     /// Returns the hash to store for a password.
     pub async fn hash_password(self, password: Password) -> Result<String, Status> {
-        let _room = self.enter(Request::AuthManagement).await?;
+        let _entered = self.enter(Request::AuthManagement).await?;
         match password {
             Password::Hashed(hash) => Ok(hash),
             Password::Plain(plain) => {
-                let hash = self.client.service.hasher(plain)?;
-                self.client.hashing(hash).await?
+                let hasher = self.client.service.hasher(plain)?;
+                self.client.hashing(hasher).await?
             }
         }
     }
 
     /// Changes users or roles, or switches auth on or off.
     pub async fn change_auth(self, op: AuthOp) -> Result<Revision, Status> {
-        let _room = self.enter(Request::AuthManagement).await?;
+        let _entered = self.enter(Request::AuthManagement).await?;
         Ok(propose(self.client, Op::Auth(op)).await?.0)
     }
 
     /// Returns the store revision and the auth status, like etcd's `AuthStatus`.
     pub async fn auth_status(self) -> Result<(Revision, AuthStatus), Status> {
         let credentials = self.client.credentials.as_ref();
-        let has_token =
-            self.client.has_bad_token || credentials.is_some_and(|it| it.revision.is_some());
+        let has_token = self.client.has_bad_token
+            || credentials.is_some_and(|credentials| credentials.revision.is_some());
         let (revision, auth) = self.read_auth(Request::AuthStatus { has_token }).await?;
         Ok((revision, auth.status))
     }
@@ -277,9 +291,9 @@ impl Call<'_> {
         Ok((revision, permissions))
     }
 
-    async fn read_auth(self, asked: Request<'_>) -> Result<(Revision, Arc<Auth>), Status> {
-        let _room = self.enter(asked).await?;
-        let reader = self.client.fresh_reader(asked).await?;
+    async fn read_auth(self, request: Request<'_>) -> Result<(Revision, Arc<Auth>), Status> {
+        let _entered = self.enter(request).await?;
+        let reader = self.client.fresh_reader(request).await?;
         Ok((reader.revision(), reader.auth()))
     }
 }

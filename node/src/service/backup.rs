@@ -27,21 +27,25 @@ impl Call<'_> {
     /// Returns the URL and the state of the archive after a recent check, or `None` if backup is
     /// off.
     pub async fn backup_status(self) -> Result<Option<(String, Report)>, Status> {
-        let _room = self.enter(Request::BackupStatus).await?;
+        let _entered = self.enter(Request::BackupStatus).await?;
         let service = &self.client.service;
         let Some(archiver) = &service.config.backups.archiver else {
             return Ok(None);
         };
+
+        // Prefer a check that is newer than this call.
         let mut report = archiver.report();
-        let began_ms = service.now_ms();
+        let started_ms = service.now_ms();
         for _ in 0..STATUS_POLLS {
-            if report.is_recent(service.now_ms() - began_ms) {
+            if report.is_recent(service.now_ms() - started_ms) {
                 break;
             }
             archiver.refresh();
             service.clock.timer(WAIT_POLL).await;
             report = archiver.report();
         }
+
+        // An old check must not be reported as the current health.
         if !report.is_recent(CHECK_AGE_MS_MAX) && report.health != Health::Unknown {
             let why = "the leader is still checking the archive, or cannot reach it. Try again";
             report.health = Health::Unknown;
@@ -53,14 +57,16 @@ impl Call<'_> {
     /// Waits until the backup archive can restore every write that was acknowledged before the
     /// call. With `needs_base`, it also waits for a full copy (a base) that is newer than the call.
     pub async fn await_backup(self, needs_base: bool) -> Result<(String, Report), Status> {
-        let _room = self.enter(Request::Maintenance).await?;
+        let _entered = self.enter(Request::Maintenance).await?;
         let service = &self.client.service;
         let archiver = self.client.service.archiver()?;
+
         // Commit a new entry, so that only an upload made after this call can satisfy the wait.
         propose(self.client, Op::Noop).await?;
         let log = self.client.fresh_reader(Request::Maintenance).await?.log();
         let index = log.snapshotter().newest_mark().applied.index.0;
         drop(log);
+
         let base_index = if needs_base { index } else { 0 };
         let mut polls = 0_u32;
         loop {
@@ -68,9 +74,11 @@ impl Call<'_> {
                 archiver.hurry(base_index);
                 archiver.refresh();
             }
+
             service.clock.timer(WAIT_POLL).await;
             polls += 1;
             service.check_joined(&service.member())?;
+
             match archiver.restorable(index, base_index) {
                 Ok(report) => return Ok((archiver.url().to_owned(), report)),
                 // Report an upload error only after retries, as its cause may just have been fixed.
@@ -82,12 +90,15 @@ impl Call<'_> {
 
     /// Waits until the cluster has accepted this member's backup settings.
     pub(crate) async fn accept_backup_settings(self) -> Result<(), Status> {
-        let _room = self.enter(Request::Maintenance).await?;
+        let _entered = self.enter(Request::Maintenance).await?;
         let service = &self.client.service;
         let archiver = service.archiver()?;
-        let end_ms = service.now_ms() + ACCEPT_MS_MAX + 2 * service.config.election_ms;
+
+        // Each poll also renews this member's request, which is valid only briefly and for one
+        // term.
+        let deadline_ms = service.now_ms() + ACCEPT_MS_MAX + 2 * service.config.election_ms;
         while !archiver.accept_settings() {
-            if service.now_ms() > end_ms {
+            if service.now_ms() > deadline_ms {
                 return Err(rejected(
                     "the cluster has not accepted the backup settings. Check that the leader has \
                      the same URL, first key and retention as this member, and version 0.3.0",
@@ -100,10 +111,12 @@ impl Call<'_> {
 
     /// Starts or polls the upload of a named snapshot that never expires. Returns progress and URL.
     pub async fn keep_snapshot(self, name: &str, token: u64) -> Result<(Keeping, String), Status> {
-        let _room = self.enter(Request::Maintenance).await?;
+        let _entered = self.enter(Request::Maintenance).await?;
         let archiver = self.client.service.archiver()?;
         quorate_backup::check_kept_name(name)
             .map_err(|why| Status::new(Code::InvalidArgument, format!("quorate: {why}")))?;
+
+        // Catch up first, so that the snapshot includes every write acknowledged before this call.
         self.client.fresh_reader(Request::Maintenance).await?;
         match archiver.keep(name, token) {
             Keeping::Failed(why) => Err(rejected(&why)),
@@ -128,15 +141,19 @@ impl Call<'_> {
         if service.is_member(bootstrap.cluster_uuid, bootstrap.member_id) {
             return Ok(true);
         }
+
         let restorer = service.restorer().ok_or_else(not_unjoined)?;
         let taker = Arc::clone(restorer);
-        let how = offload(move || taker.take(&position))
+        let restored = offload(move || taker.take(&position))
             .await
             .ok_or(RequestError::Stopped)?;
-        let origin = Origin::Restored(how.map_err(invalid)?, quarantine);
+
+        let origin = Origin::Restored(restored.map_err(invalid)?, quarantine);
         let result = service.handle.bootstrap_from(bootstrap, origin).await;
         // A failed bootstrap may have moved the restored files, so reset the restore's state.
         result.inspect_err(|_| restorer.abort())?;
+
+        // The cluster exists now, so a failed cleanup must not fail the call.
         let restorer = Arc::clone(restorer);
         if let Some(Err(error)) = offload(move || restorer.complete()).await {
             tracing::warn!(%error, "failed to delete the standby's file SOURCE, which is harmless");

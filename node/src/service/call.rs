@@ -97,6 +97,7 @@ impl Config {
         // budget.
         let request_bytes_max = node.max_request_bytes.min(REQUEST_BYTES_MAX);
         limits.received_bytes = limits.received_bytes.max(4 * request_bytes_max);
+
         Self {
             epoch: node.epoch,
             max_txn_ops: node.max_txn_ops,
@@ -292,8 +293,8 @@ impl Service {
         time: Duration,
         call: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, Status> {
-        let answer = within(&*self.clock, time, call).await;
-        answer.unwrap_or(Err(errors::DEADLINE_EXCEEDED))
+        let result = within(&*self.clock, time, call).await;
+        result.unwrap_or(Err(errors::DEADLINE_EXCEEDED))
     }
 
     /// Returns the state, or the reason why it cannot be served.
@@ -335,7 +336,11 @@ impl Service {
     }
 
     pub(super) fn phase_reason(&self, member: &MemberStatus) -> RequestError {
-        let is_diverged = || self.handle.damage().is_some_and(|it| it.is_diverged);
+        let is_diverged = || {
+            self.handle
+                .damage()
+                .is_some_and(|damage| damage.is_diverged)
+        };
         match member.phase {
             Phase::Unjoined => RequestError::Unjoined,
             Phase::Repairing => RequestError::Repairing,
@@ -487,9 +492,10 @@ impl ApiVersion {
         let Ok(text) = std::str::from_utf8(claimed) else {
             return Self::Malformed;
         };
+
         let known = Self::LABELS[..Self::OTHER].iter();
-        let at = known.clone().position(|label| *label == text);
-        Self::Labelled(at.unwrap_or(Self::OTHER))
+        let index = known.clone().position(|label| *label == text);
+        Self::Labelled(index.unwrap_or(Self::OTHER))
     }
 }
 

@@ -22,7 +22,7 @@ impl Call<'_> {
         peer_urls: Vec<String>,
         learner: bool,
     ) -> Result<(u64, MembershipView), Status> {
-        let _room = self.enter(Request::MemberChange).await?;
+        let _entered = self.enter(Request::MemberChange).await?;
         let id = self.client.service.handle.new_member_id(&peer_urls);
         let add = MemberChange::Add {
             id,
@@ -35,7 +35,7 @@ impl Call<'_> {
 
     /// Removes a member and returns the new membership, like etcd's `MemberRemove`.
     pub async fn member_remove(self, id: u64) -> Result<MembershipView, Status> {
-        let _room = self.enter(Request::MemberChange).await?;
+        let _entered = self.enter(Request::MemberChange).await?;
         let expected = None;
         Ok(self.change(MemberChange::Remove { id, expected }).await?)
     }
@@ -46,13 +46,13 @@ impl Call<'_> {
         id: u64,
         peer_urls: Vec<String>,
     ) -> Result<MembershipView, Status> {
-        let _room = self.enter(Request::MemberChange).await?;
+        let _entered = self.enter(Request::MemberChange).await?;
         Ok(self.change(MemberChange::Update { id, peer_urls }).await?)
     }
 
     /// Promotes a learner to a voter and returns the new membership, like etcd's `MemberPromote`.
     pub async fn member_promote(self, id: u64) -> Result<MembershipView, Status> {
-        let _room = self.enter(Request::MemberChange).await?;
+        let _entered = self.enter(Request::MemberChange).await?;
         let expected = None;
         Ok(self.change(MemberChange::Promote { id, expected }).await?)
     }
@@ -65,12 +65,13 @@ impl Call<'_> {
         if linearizable {
             handle.read_barrier().await?;
         }
+
         let mut status = handle.status();
         if let Some(endpoints) = entered.scope.endpoints() {
             let members = Arc::make_mut(&mut Arc::make_mut(&mut status).members);
             members
                 .iter_mut()
-                .for_each(|it| it.client_urls.clone_from(endpoints));
+                .for_each(|member| member.client_urls.clone_from(endpoints));
         }
         Ok(status)
     }

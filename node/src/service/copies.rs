@@ -91,6 +91,8 @@ impl Service {
         }
     }
 
+    /// Measures the values that `op` copies, and reserves space for them in the cluster and in the
+    /// keyspace. Fails if they exceed a limit.
     async fn reserve_copies(
         &self,
         client: &Client,
@@ -98,12 +100,19 @@ impl Service {
         op: &Op,
     ) -> Result<Copying<'_>, Status> {
         let count = copies::count(op);
+
         // A member that lags would measure outdated values.
         self.handle.read_barrier().await?;
         let copies = &self.copies;
         let slots = client.shares.copies.wait(count as usize).await;
         let _slots = slots.ok_or(errors::TOO_MANY_REQUESTS)?;
+
+        // An abandoned write has released its reservation but may still be applied. Wait until it
+        // is applied or lost, so that the checks below count its bytes.
         self.settle_abandoned_copies().await?;
+
+        // Reserve before checking, so that concurrent copies count each other. A rejection drops
+        // the reservation.
         let reader = self.reader()?;
         let bytes = reader.copied_bytes(op);
         let pending_bytes = bytes + copies.pending_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -111,12 +120,13 @@ impl Service {
             pending_bytes: &copies.pending_bytes,
             bytes,
         };
+
         // These errors raise no alarm, because there may be plenty of space for other writes.
         let rejection = |excess| {
             let text = format!("quorate: ignore_value would copy {bytes} bytes, but {excess}");
             Status::new(Code::ResourceExhausted, text)
         };
-        // A single value may always be copied, because one write has stored it.
+        // A single value is exempt from the limit for one write, because one write has stored it.
         if let Some(excess) = self.write_excess(&reader, bytes).filter(|_| count > 1) {
             return Err(rejection(excess));
         }
@@ -127,6 +137,7 @@ impl Service {
                 None => rejection(excess),
             });
         }
+
         let _in_keyspace = scope.admit_copies(self, bytes)?;
         Ok(Copying {
             abandoned: Some(&copies.abandoned),
@@ -143,6 +154,7 @@ impl Service {
         let is_backed_up = self.handle.backup_hold().is_some();
         // A member of an earlier version, or one that is rolled back, buffers all copied values.
         let may_be_buffered = reader.members().feature_level < FeatureLevel::BOUNDED_COPIES;
+
         let limits = [
             Some((WRITE_BYTES_MAX, "in one request: split the transaction")),
             is_backed_up.then_some((
@@ -155,6 +167,8 @@ impl Service {
                  `quorate feature-level raise`",
             )),
         ];
+
+        // The lowest limit applies, but a write may always copy as much as the log buffer holds.
         let (bytes_max, remedy) = limits.into_iter().flatten().min()?;
         let bytes_max = bytes_max.max(self.config.limits.log_bytes as u64);
         (bytes > bytes_max).then(|| format!("the limit is {bytes_max} bytes {remedy}"))
@@ -171,6 +185,7 @@ impl Service {
                 space.free_bytes
             ));
         }
+
         let shortage = self.shortage_for(cost_bytes)?.to_string();
         Some(shortage.trim_start_matches("quorate: ").to_owned())
     }

@@ -27,7 +27,10 @@ impl Call<'_> {
         let keyspaces = service.reader()?.keyspaces();
         let auth = service.reader()?.auth();
         let has_moved = |user: &str| keyspaces.has_moved_credential(&auth, user);
-        let mut users = BTreeSet::new();
+
+        // Replace each password by a hash. An unchanged password keeps its stored hash, so that it
+        // does not appear as a change.
+        let mut declared_users = BTreeSet::new();
         let mut taken_over = BTreeSet::new();
         for (user, password) in declared.passwords() {
             let stored = auth.user(user).ok().and_then(|user| user.hash.clone());
@@ -43,9 +46,11 @@ impl Call<'_> {
                 taken_over.insert(user.to_owned());
             }
             *password = hash;
-            users.insert(user);
+            declared_users.insert(user);
         }
-        (service.compared.lock()).retain(|user, _| users.contains(user.as_str()));
+        (service.compared.lock()).retain(|user, _| declared_users.contains(user.as_str()));
+
+        // Leave a moved user alone, unless the declaration has taken it over.
         let is_kept = |user: &str| has_moved(user) && !taken_over.contains(user);
         let mut changes = auth.changes_to(&declared);
         let mut conflict = None;
@@ -57,6 +62,7 @@ impl Call<'_> {
             AuthOp::DeleteUser { user } | AuthOp::GrantRole { user, .. } => !is_kept(user),
             _ => true,
         });
+
         for change in changes.iter().filter(|_| !dry_run) {
             let applied = service.handle.propose(Op::Auth(change.clone())).await?;
             if let Err(error) = applied.result {
@@ -69,6 +75,8 @@ impl Call<'_> {
                 "applied a declared auth change"
             );
         }
+
+        // A conflict is reported last, so that it does not block the other changes.
         let mut descriptions = Vec::from_iter(changes.iter().map(ToString::to_string));
         if let Some(user) = conflict {
             let text = format!(
@@ -93,19 +101,22 @@ impl Call<'_> {
     ) -> Result<String, Status> {
         let service = Arc::clone(&self.client.service);
         let user = user.to_owned();
+
+        // The digest covers the stored hash, so a change of either input misses the cache.
         let salt = Sha256::digest(stored.as_deref().unwrap_or_default());
         let digest = Sha256::new_with_prefix(salt).chain_update(&password);
         let digest: [u8; 32] = digest.finalize().into();
-        if let Some((known, hash)) = service.compared.lock().get(&user)
-            && *known == digest
+        if let Some((cached_digest, hash)) = service.compared.lock().get(&user)
+            && *cached_digest == digest
         {
             return Ok(hash.clone());
         }
-        let fresh = service.hasher(password.clone())?;
+
+        let hash_afresh = service.hasher(password.clone())?;
         // The result is cached even if the caller times out, so that its retry makes progress.
         let compare = move || {
-            let same = stored.filter(|hash| bcrypt::verify(password, hash).unwrap_or(false));
-            let hash = same.map_or_else(fresh, Ok)?;
+            let matching = stored.filter(|hash| bcrypt::verify(password, hash).unwrap_or(false));
+            let hash = matching.map_or_else(hash_afresh, Ok)?;
             service.compared.lock().insert(user, (digest, hash.clone()));
             Ok(hash)
         };

@@ -51,19 +51,23 @@ struct Contender {
 }
 
 impl Contender {
+    /// Joins the queue, waits for the lock, and sends the outcome to `caller`. If the wait fails or
+    /// the caller leaves, it withdraws the key.
     async fn run(mut self, mut caller: oneshot::Sender<Turn>) {
         let waiter = self.client.unbudgeted().outliving_token();
         let call = waiter.call(self.terms);
+
         let error = match self.join().await {
+            // After a definite failure, this call has added no key that it would have to withdraw.
             Err(error) if error.code != Code::Unavailable || error == errors::NO_LEADER => {
                 return drop(caller.send(Err(error)));
             }
             Err(unknown_outcome) => unknown_outcome,
-            Ok((joined, is_new)) => tokio::select! {
+            Ok((joined_revision, is_new)) => tokio::select! {
                 biased;
                 turn = call.await_turn(&self.name, &self.claim) => match turn {
                     Ok(revision) => {
-                        let revision = if is_new { revision } else { joined };
+                        let revision = if is_new { revision } else { joined_revision };
                         return drop(caller.send(Ok((revision, self.claim))));
                     }
                     Err(error) => error,
@@ -74,12 +78,13 @@ impl Contender {
                 () = caller.closed() => Status::new(Code::Cancelled, ""),
             },
         };
+
         // Respond after the withdrawal if possible, so that it cannot hit the caller's next
         // attempt.
         let service = &waiter.service;
-        let patience = Duration::from_millis(service.config.election_ms);
+        let timeout = Duration::from_millis(service.config.election_ms);
         let mut withdrawal = pin!(self.withdraw(&waiter));
-        let withdrawn = within(&*service.clock, patience, withdrawal.as_mut()).await;
+        let withdrawn = within(&*service.clock, timeout, withdrawal.as_mut()).await;
         let is_pending = withdrawn.is_none();
         drop(caller.send(withdrawn.flatten().ok_or(error)));
         if is_pending {
@@ -91,17 +96,19 @@ impl Contender {
     async fn join(&mut self) -> Result<(Revision, bool), Status> {
         let call = self.client.call(self.terms);
         let put = self.claim.put(self.value.clone());
-        let (joined, result) = call.txn(self.claim.if_current(put)).await?;
-        self.claim.revision = joined;
+        let (joined_revision, result) = call.txn(self.claim.if_current(put)).await?;
+        self.claim.revision = joined_revision;
+
+        // If the key exists already, for example after a retry, it keeps its place in the queue.
         if let [TxnOpResult::Range(found)] = &result.responses[..]
-            && let [earlier] = &found.kvs[..]
+            && let [existing] = &found.kvs[..]
         {
-            self.claim.revision = earlier.create_revision;
-            if earlier.value != self.value {
+            self.claim.revision = existing.create_revision;
+            if existing.value != self.value {
                 call.proclaim(&self.claim, self.value.clone()).await?;
             }
         }
-        Ok((joined, result.succeeded))
+        Ok((joined_revision, result.succeeded))
     }
 
     /// Removes the key from the queue. If it turns out to hold the lock, it is returned instead.
@@ -112,8 +119,9 @@ impl Contender {
                 Ok(held) => return held,
                 Err(error) => error,
             };
-            let may_pass = matches!(error.code, Code::Unavailable | Code::ResourceExhausted);
-            if !may_pass || service.member().phase != Phase::Joined {
+
+            let is_transient = matches!(error.code, Code::Unavailable | Code::ResourceExhausted);
+            if !is_transient || service.member().phase != Phase::Joined {
                 break;
             }
             let pause = Duration::from_millis(service.config.election_ms);
@@ -122,8 +130,10 @@ impl Contender {
         None
     }
 
+    /// Makes one attempt to withdraw. Returns the claim if its key holds the lock, and so stays.
     async fn try_to_withdraw(&self, call: Call<'_>) -> Result<Option<(Revision, Claim)>, Status> {
         let mut claim = self.claim.clone();
+        // The outcome of the join is unknown, so find out whether the key exists.
         if claim.revision == Revision(0) {
             let key = RangeRequest::new(Interval::Key(claim.key.clone()));
             let Some(own) = call.range(key, |mut found, _| found.kvs.pop()).await? else {
@@ -131,6 +141,8 @@ impl Contender {
             };
             claim.revision = own.create_revision;
         }
+
+        // The compare succeeds if no older key is queued. The transaction then deletes nothing.
         let (_, result) = call.txn(claim.withdrawal(&self.name)).await?;
         if !result.succeeded {
             return Ok(None);
@@ -163,6 +175,8 @@ impl Call<'_> {
         } else {
             lease
         };
+
+        // The key is the name, a slash, and the lease ID in signed hexadecimal.
         let sign = if lease.0 < 0 { "-" } else { "" };
         let suffix = format!("/{sign}{:x}", lease.0.unsigned_abs());
         let contender = Contender {
@@ -177,19 +191,24 @@ impl Call<'_> {
                 lease,
             },
         };
+
         let (caller, turn) = oneshot::channel();
         let contenders = &self.client.service.contenders;
         contenders.spawn(contender.run(caller));
         turn.await.unwrap_or(Err(errors::STOPPED))
     }
 
+    /// Waits until the key of `claim` is the oldest in the queue, and returns the store revision.
+    /// Fails if that key has been deleted.
     async fn await_turn(self, name: &[u8], claim: &Claim) -> Result<Revision, Status> {
+        // This reads our own key, followed by its predecessor if there is one.
         let newest = RangeRequest {
             limit: 2,
             keys_only: true,
             max_create_revision: claim.revision,
             ..by_creation(name, SortOrder::Descend)
         };
+
         loop {
             let found = self.range(newest.clone(), |found, _| found).await?;
             if found.kvs.first().is_none_or(|own| own.key != claim.key) {
@@ -198,10 +217,13 @@ impl Call<'_> {
             if found.kvs.len() == 1 {
                 return Ok(found.revision);
             }
+
             // Watch only our own key and its predecessor, so that a release wakes a single waiter.
             let stream = self.watch()?;
             for kv in found.kvs {
-                stream.create(deletion(kv.key, found.revision)).await?;
+                stream
+                    .create(deletion_watch(kv.key, found.revision))
+                    .await?;
             }
             next_change(&stream).await?;
         }
@@ -212,6 +234,7 @@ impl Call<'_> {
         let client = self.client.unbudgeted();
         let key = Interval::Key(claim.key.clone());
         let call = client.call(self.terms);
+
         loop {
             let found = call
                 .range(RangeRequest::new(key.clone()), |found, _| found)
@@ -219,12 +242,14 @@ impl Call<'_> {
             if found
                 .kvs
                 .first()
-                .is_none_or(|it| it.create_revision != claim.revision)
+                .is_none_or(|kv| kv.create_revision != claim.revision)
             {
                 return Ok(());
             }
+
+            // The watch may also end with a compaction, so only the next read decides.
             let stream = call.watch()?;
-            let watch = deletion(claim.key.clone(), found.revision);
+            let watch = deletion_watch(claim.key.clone(), found.revision);
             stream.create(watch).await?;
             next_change(&stream).await?;
         }
@@ -263,6 +288,7 @@ impl Call<'_> {
     ) -> Result<(Revision, KeyValue), Status> {
         let mut watched = last.map(|kv| (Interval::Key(kv.key.clone()), kv.mod_revision));
         let observer = self.client.clone().outliving_token();
+
         loop {
             if let Some((interval, after)) = watched {
                 let stream = observer.call(self.terms).watch()?;
@@ -277,12 +303,15 @@ impl Call<'_> {
                     return Ok((kv.mod_revision, kv));
                 }
             }
+
+            // This is the first call, or the watch has seen a deletion or a compaction.
             watched = match self.leader(name).await? {
                 // The leader is unchanged, but the watch was compacted, so resume from `revision`.
                 (revision, Some(kv)) if Some(&kv) == last => {
                     Some((Interval::Key(kv.key), revision))
                 }
                 (revision, Some(kv)) => return Ok((revision, kv)),
+                // There is no leader, so the next key in the queue becomes one.
                 (revision, None) => Some((queue(name), revision)),
             };
         }
@@ -338,8 +367,8 @@ async fn next_change(stream: &WatchStream) -> Result<Option<KeyValue>, Status> {
                 WatchPayload::Rejected(reason) => return Err(Status::new(Code::Unknown, reason)),
                 WatchPayload::Canceled | WatchPayload::Compacted(_) => return Ok(None),
                 WatchPayload::Events { events, .. } => {
-                    let put = events.first().filter(|it| !it.event.is_deletion());
-                    return Ok(put.map(|it| it.event.kv.clone()));
+                    let put = events.first().filter(|shared| !shared.event.is_deletion());
+                    return Ok(put.map(|shared| shared.event.kv.clone()));
                 }
             }
         }
@@ -360,7 +389,7 @@ fn by_creation(name: &[u8], sort_order: SortOrder) -> RangeRequest {
 }
 
 /// Returns a watch that reports only a deletion of `key` after this revision.
-fn deletion(key: Bytes, after: Revision) -> Watch {
+fn deletion_watch(key: Bytes, after: Revision) -> Watch {
     Watch {
         start: Revision(after.0 + 1),
         no_put: true,

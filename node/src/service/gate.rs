@@ -67,6 +67,7 @@ impl Service {
         if self.handle.catch_up().may_serve() {
             return Ok(());
         }
+
         // Without a leader, wait only as long as a request to a running member would.
         let leaderless_until_ms = self.now_ms() + WAKING_ELECTIONS * self.config.election_ms;
         let is_waiting = || match self.handle.catch_up() {
@@ -74,6 +75,7 @@ impl Service {
             _ => self.start_obstacle().is_some(),
         };
         Box::pin(self.wait_while(START_TIMEOUT, is_waiting)).await;
+
         self.start_obstacle().map_or(Ok(()), Err)
     }
 
@@ -98,6 +100,7 @@ impl Service {
             None if self.member().phase == Phase::Joined => Some(errors::STATE_NOT_OPEN),
             None => self.start_obstacle(),
         };
+
         self.wait_while(self.peer_timeout(), || obstacle().is_some())
             .await;
         obstacle().map_or(Ok(()), Err)
@@ -149,12 +152,13 @@ impl Service {
         if !is_waiting() {
             return;
         }
-        let began_ms = self.now_ms();
+
+        let started_ms = self.now_ms();
         let mut waited_ms = 0;
         while is_waiting() && Duration::from_millis(waited_ms) < timeout {
             let pause_ms = (waited_ms / 16).clamp(POLL_MS_MIN, POLL_MS_MAX);
             self.clock.timer(Duration::from_millis(pause_ms)).await;
-            waited_ms = self.now_ms() - began_ms;
+            waited_ms = self.now_ms() - started_ms;
         }
     }
 }

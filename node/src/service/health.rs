@@ -108,6 +108,7 @@ impl Service {
             }
             Check::NonLearner => Ok(()),
         };
+
         let metrics = &self.metrics.server;
         let names = [probe.name(), check.name()];
         let gauge = metrics.healthcheck.with_label_values(&names);
@@ -135,21 +136,23 @@ impl Service {
         excluded_alarms: &[String],
     ) -> Result<(), String> {
         let member = self.handle.status();
+
         // A full volume rejects writes like the `NOSPACE` alarm, so it is reported as that alarm.
-        let full = self
+        let full_volume = self
             .handle
             .volume()
             .is_short()
             .then_some(AlarmKind::NoSpace);
         let raised = self.alarms().into_iter().map(|alarm| alarm.kind);
-        let mut alarms = raised.chain(full).map(AlarmKind::name);
-        let alarm = alarms.find(|name| !excluded_alarms.iter().any(|it| it == name));
+        let mut alarms = raised.chain(full_volume).map(AlarmKind::name);
+        let alarm = alarms.find(|name| !excluded_alarms.iter().any(|excluded| excluded == name));
+
         let outcome = if let Some(name) = alarm {
             Err(format!("ALARM {name}"))
         } else if serializable {
             // This is used as a liveness probe, and a restart would not help a member to catch up.
             succeeds(self.reader_for_status()).map_err(range_error)
-        } else if let Some(damage) = self.handle.damage().filter(|it| it.fails_probes) {
+        } else if let Some(damage) = self.handle.damage().filter(|damage| damage.fails_probes) {
             Err(damage.report.clone())
         } else if member.role == Role::Learner {
             self.check_serving().map_err(range_error)
@@ -158,6 +161,7 @@ impl Service {
         } else {
             self.has_quorum().await.map_err(range_error)
         };
+
         let metrics = &self.metrics.server;
         match &outcome {
             Ok(()) => metrics.health_success.inc(),
@@ -170,14 +174,18 @@ impl Service {
     /// log, found by any read since. Unlike in etcd, that does not depend on the `CORRUPT` alarm.
     fn is_intact(&self) -> Result<(), String> {
         self.is_undamaged()?;
-        if self.alarms().iter().any(|it| it.kind == AlarmKind::Corrupt) {
+        if self
+            .alarms()
+            .iter()
+            .any(|alarm| alarm.kind == AlarmKind::Corrupt)
+        {
             return Err("alarm activated: CORRUPT".to_owned());
         }
         Ok(())
     }
 
     fn is_undamaged(&self) -> Result<(), String> {
-        match self.handle.damage().filter(|it| it.fails_probes) {
+        match self.handle.damage().filter(|damage| damage.fails_probes) {
             Some(damage) => Err(damage.report.clone()),
             None if self.handle.status().phase == Phase::Repairing => {
                 Err(RequestError::Repairing.to_string())

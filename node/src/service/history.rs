@@ -13,7 +13,7 @@ impl Service {
     /// Logs when the table of authors becomes full, and when it has room again.
     pub(super) fn report_authors(&self) {
         let reader = self.handle.reader_for_status();
-        let is_full = reader.is_some_and(|it| it.has_too_many_authors());
+        let is_full = reader.is_some_and(|reader| reader.has_too_many_authors());
         let was_full = &self.had_too_many_authors;
         if was_full.load(Ordering::Relaxed) != is_full
             && was_full.swap(is_full, Ordering::Relaxed) != is_full
@@ -43,9 +43,10 @@ impl Call<'_> {
 
     /// Returns the latest revision at a time, which is given in ms since 1970.
     pub async fn revision_at(self, unix_ms: u64) -> Result<Revision, Status> {
-        let _room = self.enter(Request::RevisionAt).await?;
+        let _entered = self.enter(Request::RevisionAt).await?;
         let service = &self.client.service;
         service.handle.read_barrier().await?;
+
         let found = service.reader()?.revision_at(unix_ms, service.unix_ms());
         found.map_err(|Uncertain { first, last }| {
             let why = format!(
@@ -59,24 +60,26 @@ impl Call<'_> {
 
     /// Returns the leap that has skipped a revision, if any.
     pub(crate) async fn skipped(self, revision: Revision) -> Result<Option<Skipped>, Status> {
-        let _room = self.enter(Request::RevisionAt).await?;
+        let _entered = self.enter(Request::RevisionAt).await?;
         let reader = self.client.fresh_reader(Request::RevisionAt).await?;
         Ok(reader.skipped(revision))
     }
 
     /// Raises the store revision beyond `above`, and returns the resulting revision.
     pub(crate) async fn raise_revision(self, above: Revision) -> Result<Revision, Status> {
-        let _room = self.enter(Request::Maintenance).await?;
+        let _entered = self.enter(Request::Maintenance).await?;
         if above.0 > REVISION_MAX {
             let why = format!("quorate: the revision cannot be raised above {REVISION_MAX}");
             return Err(Status::new(Code::OutOfRange, why));
         }
+
         let reader = self.client.fresh_reader(Request::Maintenance).await?;
         if reader.members().feature_level < FeatureLevel::TIMESTAMPS {
             let why = "quorate: raising the revision requires feature level 4: upgrade every \
                        member, and run `quorate feature-level raise`";
             return Err(Status::new(Code::FailedPrecondition, why));
         }
+
         Ok(propose(self.client, Op::RaiseRevision(above)).await?.0)
     }
 
@@ -92,11 +95,13 @@ impl Call<'_> {
         if interval.start().is_empty() {
             return Err(errors::KEY_NOT_PROVIDED);
         }
+
         entered.scope.inbound(&mut interval);
         let reader = self
             .client
             .fresh_reader(Request::Changes(&interval))
             .await?;
+
         // Use a blocking thread, because each change is read from disk.
         let changes = move || {
             let changes = reader.history(interval.start(), limit)?;

@@ -54,11 +54,13 @@ pub struct Rights {
 impl Call<'_> {
     /// Lists one level of the key tree. An empty delimiter means `/`.
     pub async fn children(self, mut browse: Browse, delimiter: Bytes) -> Result<Page, Status> {
-        let delimiter = Some(delimiter).filter(|it| !it.is_empty());
+        let delimiter = Some(delimiter).filter(|delimiter| !delimiter.is_empty());
         let delimiter = delimiter.unwrap_or(Bytes::from_static(b"/"));
+
         let entered = self.enter(Request::Children).await?;
         entered.scope.inbound(&mut browse);
         let reader = self.client.fresh_reader(Request::Children).await?;
+
         let visible = reader.granted(self.client.credentials.as_ref())?.reads;
         let scope = entered.scope.as_of(reader.keyspace());
         let list = move || Ok(reader.children(&browse, &delimiter, &visible)?);
@@ -84,14 +86,19 @@ impl Call<'_> {
         self.browse(move |reader, visible| {
             let mut claims = Vec::new();
             let mut next = None;
-            let mut left = LEASED_KEYS_MAX;
+            let mut keys_left = LEASED_KEYS_MAX;
+
             for interval in visible {
-                let keys = reader.leased_keys(interval.start().max(&from), left + 1);
-                for (key, lease) in keys.into_iter().take_while(|it| interval.contains(&it.0)) {
-                    if left == 0 {
+                // Read one key more than the page holds, to learn where the next page starts.
+                let keys = reader.leased_keys(interval.start().max(&from), keys_left + 1);
+                for (key, lease) in keys
+                    .into_iter()
+                    .take_while(|(key, _)| interval.contains(key))
+                {
+                    if keys_left == 0 {
                         next.get_or_insert(key);
                     } else {
-                        left -= 1;
+                        keys_left -= 1;
                         claims.extend(claim(reader, key, lease)?);
                     }
                 }
@@ -101,14 +108,16 @@ impl Call<'_> {
         .await
     }
 
+    /// Runs `read` on a blocking thread, with the current state and the key ranges that the caller
+    /// may read.
     async fn browse<T: Send + 'static>(
         self,
-        look: impl FnOnce(&Reader, &[Interval]) -> Result<T, Status> + Send + 'static,
+        read: impl FnOnce(&Reader, &[Interval]) -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
-        let _room = self.enter(Request::Browse).await?;
+        let _entered = self.enter(Request::Browse).await?;
         let reader = self.client.fresh_reader(Request::Browse).await?;
         let granted = reader.granted(self.client.credentials.as_ref())?;
-        let work = move || look(&reader, &granted.reads);
+        let work = move || read(&reader, &granted.reads);
         self.client.offload(work).await
     }
 
@@ -118,32 +127,38 @@ impl Call<'_> {
         self,
         from: LeaseId,
     ) -> Result<(Vec<ListedLease>, Option<LeaseId>), Status> {
-        let _room = self.enter(Request::Browse).await?;
+        let _entered = self.enter(Request::Browse).await?;
         let client = self.client;
         let reader = client.fresh_reader(Request::Browse).await?;
+
         let caller = client.clone();
         let state = Arc::clone(&reader);
         let list = move || visible_leases(&caller, &state, from);
         let mut leases = client.offload(list).await?;
+
         // The next page's start must also be a lease that this user may see, because any user who
         // knows the ID of a lease without keys can revoke it.
         let next = leases.drain(leases.len().min(LEASES_MAX)..).next();
+
+        // The remaining times come from the leader, so request them concurrently.
         let handle = &client.service.handle;
         let timed = leases.into_iter().map(async |lease| ListedLease {
             remaining_ms: handle.ask_lease(lease.id, false).await,
             ..lease
         });
-        Ok((join_all(timed).await, next.map(|it| it.id)))
+        Ok((join_all(timed).await, next.map(|lease| lease.id)))
     }
 
     /// Reads one key and formats it for display. The memory is reserved before the key is read.
     pub(crate) async fn render<T: Send + 'static>(
         self,
         request: RangeRequest,
-        lay_out: impl FnOnce(&KeyValue) -> Result<T, Status> + Send + 'static,
+        format: impl FnOnce(&KeyValue) -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
-        let _room = self.enter(Request::Range(&request)).await?;
+        let _entered = self.enter(Request::Range(&request)).await?;
         let reserved = reserve(self.client, RENDERED_BYTES).await?;
+
+        // The memory is reserved already, so the read must not wait for it again.
         let client = self.client.unbudgeted();
         let found = client
             .call(Terms::default())
@@ -151,7 +166,9 @@ impl Call<'_> {
         let found = found
             .await?
             .ok_or_else(|| Status::new(Code::NotFound, "quorate: no such key"))?;
-        let work = move || Ok((lay_out(&found)?, reserved));
+
+        // The work owns the reservation, so that it lasts even if the client leaves.
+        let work = move || Ok((format(&found)?, reserved));
         let (rendered, _reserved) = self.client.offload(work).await?;
         Ok(rendered)
     }
@@ -159,12 +176,14 @@ impl Call<'_> {
     /// Returns the caller's user name and permissions, and whether auth is enabled.
     pub async fn rights(self) -> Result<Rights, Status> {
         self.client.service.settled().await;
-        let _room = self.enter(Request::Overview).await?;
+        let _entered = self.enter(Request::Overview).await?;
         let reader = self.client.reader(Request::Overview)?;
         let credentials = &self.client.credentials;
         Ok(Rights {
             is_auth_enabled: reader.auth().status.enabled,
-            user: credentials.as_ref().map(|it| Arc::clone(&it.user)),
+            user: credentials
+                .as_ref()
+                .map(|credentials| Arc::clone(&credentials.user)),
             granted: reader.granted(credentials.as_ref())?,
             is_read_only: self.client.is_read_only,
         })
@@ -173,7 +192,7 @@ impl Call<'_> {
     /// Returns this member's status, and the operator's last report with its age in ms.
     pub async fn overview(self) -> Result<(Standing, Option<(Arc<str>, u64)>), Status> {
         let service = &self.client.service;
-        let _room = self.enter(Request::Overview).await?;
+        let _entered = self.enter(Request::Overview).await?;
         let standing = service.standing();
         // The report describes the whole cluster, so outdated access rules must not disclose it.
         let may_serve = standing.member.catch_up.may_serve();
@@ -184,7 +203,7 @@ impl Call<'_> {
 
     /// Returns the slow-request threshold in ms, and the latest slow requests, newest first.
     pub async fn slow_requests(self) -> Result<(u64, Vec<SlowRequest>), Status> {
-        let _room = self.enter(Request::SlowRequests).await?;
+        let _entered = self.enter(Request::SlowRequests).await?;
         let service = &self.client.service;
         Ok((service.config.slow_request_ms, service.timers.slow()))
     }
@@ -198,6 +217,7 @@ impl Service {
                 format!("quorate: the status exceeds the limit of {BRIEFING_BYTES_MAX} bytes");
             return Err(Status::new(Code::InvalidArgument, text));
         }
+
         let status = status.into();
         let at_ms = self.now_ms();
         *self.briefing.lock() = Some(Briefing { status, at_ms });
@@ -214,6 +234,7 @@ fn visible_leases(
     let is_root = reader.granted(client.credentials.as_ref())?.is_root;
     let may = |request: Request<'_>| client.authorize(reader, request).is_ok();
     let may_read = |key: &Bytes| may(Request::Changes(&Interval::Key(key.clone())));
+
     let visible = |id| {
         let ttl = reader.lease(id)?.ttl;
         let keys = reader.first_lease_keys(id, LEASE_KEYS_SHOWN);
@@ -224,16 +245,19 @@ fn visible_leases(
             })
         };
         let is_visible = is_root || !keys.is_empty() && keys.iter().all(may_read) && may_read_all();
-        let cut = |key: Bytes| key.slice(..key.len().min(KEY_BYTES_MAX));
+
+        let truncate = |key: Bytes| key.slice(..key.len().min(KEY_BYTES_MAX));
         is_visible.then(|| ListedLease {
             id,
             ttl,
             remaining_ms: None,
             key_count: reader.count_lease_keys(id, LEASE_KEYS_COUNTED),
-            keys: keys.into_iter().map(cut).collect(),
+            keys: keys.into_iter().map(truncate).collect(),
             is_revocable: !client.is_read_only && may(Request::Revoke(id)),
         })
     };
+
+    // Any number of leases may be hidden from the client, so scan until the page is full.
     let page = |from| reader.lease_ids(from, LEASES_MAX);
     let pages = std::iter::successors(Some(page(from)), |ids| {
         Some(page(LeaseId(ids.last()?.0.checked_add(1)?)))
@@ -247,6 +271,7 @@ fn claim(reader: &Reader, key: Bytes, lease: LeaseId) -> Result<Option<ListedCla
     if key.len() > KEY_BYTES_MAX || !key.ends_with(format!("/{:x}", lease.0).as_bytes()) {
         return Ok(None);
     }
+
     let request = RangeRequest {
         keys_only: true,
         ..RangeRequest::new(Interval::Key(key.clone()))

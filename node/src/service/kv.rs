@@ -30,28 +30,28 @@ const COMPACTION_INTERVAL: Duration = Duration::from_millis(20);
 const HEALTH_KEY: &str = "health";
 
 impl Call<'_> {
-    /// Reads a key range, and converts the result with `make`. For a large result, `make` runs on a
-    /// blocking thread, so that it does not delay other requests.
+    /// Reads a key range, and converts the result with `convert`. For a large result, `convert`
+    /// runs on a blocking thread, so that it does not delay other requests.
     pub async fn range<T: Send + 'static>(
         self,
         request: RangeRequest,
-        make: impl FnOnce(RangeResult, &MemberStatus) -> T + Send + 'static,
+        convert: impl FnOnce(RangeResult, &MemberStatus) -> T + Send + 'static,
     ) -> Result<T, Status> {
         let entered = self.enter(Request::Range(&request)).await?;
         let mut stopwatch =
             Stopwatch::start(self.client, Phase::Quorum, request.interval.start().clone());
-        let answer = range(self, &entered.scope, &mut stopwatch, request, make).await;
-        stopwatch.stop(Timed::Range, &answer);
-        answer
+        let result = range(self, &entered.scope, &mut stopwatch, request, convert).await;
+        stopwatch.stop(Timed::Range, &result);
+        result
     }
 
     /// Writes one key, like etcd's `Put`. Returns the new store revision with the result.
     pub async fn put(self, put: Put) -> Result<(Revision, PutResult), Status> {
         let entered = self.enter(Request::Put(&put)).await?;
         let mut stopwatch = Stopwatch::start(self.client, Phase::Check, put.key.clone());
-        let answer = write_put(self, &entered.scope, &mut stopwatch, put).await;
-        stopwatch.stop(Timed::Put, &answer);
-        answer
+        let result = write_put(self, &entered.scope, &mut stopwatch, put).await;
+        stopwatch.stop(Timed::Put, &result);
+        result
     }
 
     /// Deletes a key range, like etcd's `DeleteRange`. Returns the store revision with the result.
@@ -62,9 +62,9 @@ impl Call<'_> {
         let entered = self.enter(Request::DeleteRange(&delete)).await?;
         let mut stopwatch =
             Stopwatch::start(self.client, Phase::Check, delete.interval.start().clone());
-        let answer = write_delete(self, &entered.scope, &mut stopwatch, delete).await;
-        stopwatch.stop(Timed::DeleteRange, &answer);
-        answer
+        let result = write_delete(self, &entered.scope, &mut stopwatch, delete).await;
+        stopwatch.stop(Timed::DeleteRange, &result);
+        result
     }
 
     /// Runs a transaction. A read-only transaction does not go through the Raft log.
@@ -73,15 +73,17 @@ impl Call<'_> {
         let service = &self.client.service;
         let mut stopwatch = Stopwatch::start(self.client, Phase::Check, first_key(&txn));
         count_ops(service, &txn);
-        let (kind, answer) = if txn.is_read_only() {
-            let answer = read_txn(self, &entered.scope, &mut stopwatch, txn).await;
-            (Timed::ReadonlyTxn, answer)
+
+        let (kind, result) = if txn.is_read_only() {
+            let result = read_txn(self, &entered.scope, &mut stopwatch, txn).await;
+            (Timed::ReadonlyTxn, result)
         } else {
-            let answer = write_txn(self, &entered.scope, &mut stopwatch, txn).await;
-            (Timed::Txn, answer)
+            let result = write_txn(self, &entered.scope, &mut stopwatch, txn).await;
+            (Timed::Txn, result)
         };
-        stopwatch.stop(kind, &answer);
-        answer
+
+        stopwatch.stop(kind, &result);
+        result
     }
 
     /// Compacts old revisions, and returns the store revision. With `physical`, it waits until this
@@ -91,6 +93,7 @@ impl Call<'_> {
         let service = &self.client.service;
         let Compact { revision, physical } = compact;
         let stopwatch = Stopwatch::start(self.client, Phase::Quorum, Bytes::new());
+
         let (op, physical) = match entered.scope.keyspace() {
             None => (Op::Compact(compact), physical),
             Some(keyspace) => {
@@ -98,9 +101,10 @@ impl Call<'_> {
                 (Op::Keyspace(KeyspaceOp::Compact { name, revision }), false)
             }
         };
-        let answer = propose(self.client, op).await;
-        stopwatch.stop(Timed::Compaction, &answer);
-        answer?;
+        let result = propose(self.client, op).await;
+        stopwatch.stop(Timed::Compaction, &result);
+        result?;
+
         let mut reader = service.reader()?;
         while physical && !reader.is_compacted_physically(revision) {
             service.clock.timer(COMPACTION_INTERVAL).await;
@@ -112,26 +116,34 @@ impl Call<'_> {
     }
 }
 
+/// Validates and reads a range for a call that has been admitted.
 async fn range<T: Send + 'static>(
     call: Call<'_>,
     scope: &Scope,
     stopwatch: &mut Stopwatch<'_>,
     mut request: RangeRequest,
-    make: impl FnOnce(RangeResult, &MemberStatus) -> T + Send + 'static,
+    convert: impl FnOnce(RangeResult, &MemberStatus) -> T + Send + 'static,
 ) -> Result<T, Status> {
     let client = call.client;
     let service = &call.client.service;
     service.metrics.server.range_ops.inc();
     validate::range(&request)?;
+
+    // Detect a health probe before the key gets its keyspace's prefix.
     let is_probe = matches!(&request.interval, Interval::Key(key) if key == HEALTH_KEY);
     let is_foreign_probe = is_probe && scope.check_owned(&request.interval).is_err();
     scope.inbound(&mut request);
+
+    // A probe is denied only after the barrier, because health checks take that error as proof of a
+    // quorum. Other reads are authorized again, against the state that they read.
     service.before_read(request.serializable).await?;
     if is_foreign_probe {
         return Err(errors::PERMISSION_DENIED);
     }
     let reader = client.reader(Request::Range(&request))?;
     let member = service.handle.status();
+
+    // One key is read inline, unless its response may have to wait for memory or for a rate limit.
     let is_one_key = matches!(request.interval, Interval::Key(_));
     if is_one_key && !client.unsent.is_used_up() && !scope.has_request_rate() {
         stopwatch.enter(Phase::Read);
@@ -146,16 +158,18 @@ async fn range<T: Send + 'static>(
             };
             client.count_response(&found.key, false, weight);
         }
-        return Ok(make(result, &member));
+        return Ok(convert(result, &member));
     }
+
     let unread = reader.begin_range(&request)?;
-    let make = move |result| match result {
-        TxnOpResult::Range(result) => Ok(make(result, &member)),
+    let convert = move |result| match result {
+        TxnOpResult::Range(result) => Ok(convert(result, &member)),
         other => Err(mismatch(&other)),
     };
-    Box::pin(call.respond(scope, stopwatch, unread, None, make)).await?
+    Box::pin(call.respond(scope, stopwatch, unread, None, convert)).await?
 }
 
+/// Checks the limits and the fields of a put, proposes it, and reads its response.
 async fn write_put(
     call: Call<'_>,
     scope: &Scope,
@@ -164,6 +178,7 @@ async fn write_put(
 ) -> Result<(Revision, PutResult), Status> {
     let service = &call.client.service;
     count_put(service, &put);
+
     let quota_bytes = quota::put_cost(&put);
     let cost = Cost {
         quota_bytes,
@@ -178,13 +193,16 @@ async fn write_put(
     }
     let pending = admitted?;
     service.check_quota(quota_bytes).await?;
+
     validate::put(&put)?;
     scope.inbound(&mut put);
+
     let mut room = Room::default();
     if put.prev_kv {
         stopwatch.enter(Phase::Room);
         room = call.room_for_write(scope, &put).await?;
     }
+
     let applied = propose_write(call, scope, stopwatch, Op::Put(put), || pending).await?;
     match read_response(call, scope, stopwatch, applied, room).await? {
         (revision, Response::Put(result)) => Ok((revision, result)),
@@ -192,6 +210,7 @@ async fn write_put(
     }
 }
 
+/// Checks the rate and the fields of a delete, proposes it, and reads its response.
 async fn write_delete(
     call: Call<'_>,
     scope: &Scope,
@@ -200,6 +219,8 @@ async fn write_delete(
 ) -> Result<(Revision, DeleteRangeResult), Status> {
     let service = &call.client.service;
     service.metrics.server.delete_ops.inc();
+
+    // A delete has no quota cost, because it must be possible in a full store.
     let cost = Cost {
         bounds_bytes: quota::bounds_bytes(&delete),
         ..Cost::default()
@@ -207,13 +228,16 @@ async fn write_delete(
     let admitted = scope.admit_write(service, cost).await;
     stopwatch.resume_after(scope);
     admitted?;
+
     validate::delete_range(&delete)?;
     scope.inbound(&mut delete);
+
     let mut room = Room::default();
     if delete.prev_kv {
         stopwatch.enter(Phase::Room);
         room = call.room_for_write(scope, &delete).await?;
     }
+
     let applied = propose_write(call, scope, stopwatch, Op::DeleteRange(delete), || None).await?;
     match read_response(call, scope, stopwatch, applied, room).await? {
         (revision, Response::DeleteRange(result)) => Ok((revision, result)),
@@ -221,6 +245,8 @@ async fn write_delete(
     }
 }
 
+/// Checks the limits and the fields of a transaction that may write, proposes it, and reads its
+/// response.
 async fn write_txn(
     call: Call<'_>,
     scope: &Scope,
@@ -237,6 +263,8 @@ async fn write_txn(
     };
     let admitted = scope.admit_write(service, cost).await;
     stopwatch.resume_after(scope);
+
+    // A rejection for lack of space is not final, because the reserve may admit a guarded update.
     let checked = match &admitted {
         Ok(_pending) => service.check_quota(quota_bytes).await,
         Err(rejection) => Err(rejection.clone()),
@@ -249,16 +277,23 @@ async fn write_txn(
         // The keyspace has rejected the update before it applied its write rate.
         Box::pin(scope.pace_write(quota_bytes)).await?;
     }
+
     validate::txn(&txn, service.config.max_txn_ops)?;
     scope.inbound(&mut txn);
+
+    // Limit the scans before the proposal, because every member performs them when it applies it.
     let scanned = service
         .handle
         .reader()
         .map(|reader| scope.confine(reader).check_scans(&txn));
     let scanned = scanned.transpose()?.unwrap_or_default();
     scope.admit_response(scanned.compared_bytes).await?;
+
     stopwatch.enter(Phase::Room);
     let room = call.room_for_write(scope, &txn).await?;
+
+    // An update that uses the reserve counts as written once it is proposed, even if its client
+    // leaves.
     let pending = admitted.unwrap_or_default();
     let on_proposal = || {
         if let Some(reservation) = &mut reservation {
@@ -312,6 +347,8 @@ async fn read_response(
         (revision, Response::Unread(unread)) => (revision, *unread),
         complete => return Ok(complete),
     };
+
+    // The write has been applied, so an error from here on must not look like a rejection.
     let response = call.respond(scope, stopwatch, unread, Some(room), Response::of_write);
     let response = Box::pin(response).await.map_err(|cause| {
         let why = cause.message.trim_start_matches("quorate: ");
@@ -321,6 +358,7 @@ async fn read_response(
     Ok((revision, response))
 }
 
+/// Validates and runs a read-only transaction on this member's state.
 async fn read_txn(
     call: Call<'_>,
     scope: &Scope,
@@ -331,12 +369,16 @@ async fn read_txn(
     let service = &call.client.service;
     validate::txn(&txn, service.config.max_txn_ops)?;
     scope.inbound(&mut txn);
+
     stopwatch.enter(Phase::Quorum);
     service.before_read(txn.is_serializable()).await?;
+
     stopwatch.enter(Phase::Read);
     let reader = client.reader(Request::Txn(&txn))?;
     let scanned = reader.check_scans(&txn)?;
     scope.charge_response(scanned.compared_bytes, Prepaid::default());
+
+    // Large compares run on a blocking thread, so that they do not delay other requests.
     let is_short = scanned.keys <= SHORT.keys && scanned.compared_bytes <= SHORT.bytes;
     let begin = move || Ok(reader.begin_txn(&txn)?);
     let (revision, unread) = if is_short {
@@ -344,6 +386,7 @@ async fn read_txn(
     } else {
         client.offload(begin).await
     }?;
+
     match Box::pin(call.respond(scope, stopwatch, unread, None, |result| result)).await? {
         TxnOpResult::Txn(result) => Ok((revision, result)),
         other => Err(mismatch(&other)),
@@ -365,14 +408,18 @@ pub(super) async fn propose_charged(
     on_proposal: impl FnOnce() -> Option<Pending>,
 ) -> Result<(Revision, Response), Status> {
     let service = &client.service;
+    // The state may fill up while the write waits for the window, so check its growth afterward.
     let (held, proposed) = client.enter_window(&op).await?;
     service.check_growth(&op)?;
+
+    // The member keeps the window's reservation with the proposal, even if the client leaves.
     let credentials = client.credentials.clone();
     let kept = Box::new((held, on_proposal()));
     let applied = service
         .handle
         .propose_as(client.author(), credentials, op, Some(kept))
         .await?;
+
     service.adjust_window(proposed);
     service.note_applied_write();
     Ok((applied.revision, applied.result?))
@@ -388,15 +435,18 @@ impl Service {
 }
 
 fn first_key(txn: &Txn) -> Bytes {
-    let of_op = |op: &TxnOp| match op {
+    let key_of = |op: &TxnOp| match op {
         TxnOp::Range(RangeRequest { interval, .. })
         | TxnOp::DeleteRange(DeleteRange { interval, .. }) => Some(interval.start().clone()),
         TxnOp::Put(put) => Some(put.key.clone()),
         TxnOp::Txn(_) | TxnOp::Empty => None,
     };
-    let compared = txn.compare.first().map(|it| it.interval.start().clone());
+    let compared = txn
+        .compare
+        .first()
+        .map(|compare| compare.interval.start().clone());
     compared
-        .or_else(|| txn.success.iter().find_map(of_op))
+        .or_else(|| txn.success.iter().find_map(key_of))
         .unwrap_or_default()
 }
 
@@ -413,6 +463,7 @@ fn count_ops(service: &Service, txn: &Txn) {
     if txn.success.len() + txn.failure.len() > 1 {
         metrics.txn_ops.inc();
     }
+
     for op in txn.success.iter().chain(&txn.failure) {
         match op {
             TxnOp::Range(_) => metrics.range_ops.inc(),

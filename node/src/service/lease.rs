@@ -35,7 +35,7 @@ pub struct TimeToLive {
 
 impl Service {
     /// Returns how long a keep-alive waits for this member to apply an entry.
-    fn lag_patience(&self) -> Duration {
+    fn lag_timeout(&self) -> Duration {
         Duration::from_millis(self.config.election_ms / 4)
     }
 }
@@ -46,6 +46,7 @@ impl Call<'_> {
     pub async fn grant(self, id: LeaseId, ttl: i64) -> Result<(Revision, LeaseId, u64), Status> {
         let entered = self.enter(Request::Grant).await?;
         let service = &self.client.service;
+
         let cost = Cost {
             quota_bytes: quota::LEASE_BYTES,
             leases: 1,
@@ -53,20 +54,23 @@ impl Call<'_> {
         };
         let pending = entered.scope.admit_write(service, cost).await?;
         service.check_quota(quota::LEASE_BYTES).await?;
+
         if ttl > TTL_MAX {
             return Err(errors::LEASE_TTL_TOO_LARGE);
         }
+        // The minimum is one and a half election timeouts, rounded up to seconds.
         let ttl = ttl
             .max(0)
             .cast_unsigned()
             .max((3 * service.config.election_ms).div_ceil(2000));
-        let watch = Stopwatch::start(self.client, Phase::Quorum, Bytes::new());
-        let answer = propose_charged(self.client, Op::Lease(LeaseOp::Grant { id, ttl }), || {
+
+        let stopwatch = Stopwatch::start(self.client, Phase::Quorum, Bytes::new());
+        let result = propose_charged(self.client, Op::Lease(LeaseOp::Grant { id, ttl }), || {
             pending
         })
         .await;
-        watch.stop(Timed::LeaseGrant, &answer);
-        match answer? {
+        stopwatch.stop(Timed::LeaseGrant, &result);
+        match result? {
             (revision, Response::Lease { id, ttl }) => Ok((revision, id, ttl)),
             (_, other) => Err(mismatch(&other)),
         }
@@ -74,28 +78,31 @@ impl Call<'_> {
 
     /// Revokes a lease, and deletes its keys in one revision.
     pub async fn revoke(self, id: LeaseId) -> Result<Revision, Status> {
-        let _room = self.enter(Request::Revoke(id)).await?;
-        let watch = Stopwatch::start(self.client, Phase::Quorum, Bytes::new());
-        let answer = propose(self.client, Op::Lease(LeaseOp::Revoke(id))).await;
-        watch.stop(Timed::LeaseRevoke, &answer);
-        Ok(answer?.0)
+        let _entered = self.enter(Request::Revoke(id)).await?;
+        let stopwatch = Stopwatch::start(self.client, Phase::Quorum, Bytes::new());
+        let result = propose(self.client, Op::Lease(LeaseOp::Revoke(id))).await;
+        stopwatch.stop(Timed::LeaseRevoke, &result);
+        Ok(result?.0)
     }
 
     /// Renews a lease. Returns its minimum remaining TTL in seconds, counted from before this call,
-    /// or `None` if it has expired or was revoked. It does not wait for a member that lags.
+    /// or `None` if it has expired or was revoked. If this member lags, the call waits
+    /// `lag_timeout` for the barrier and again for the renewal, and then asks the leader.
     pub async fn keep_alive(self, id: LeaseId) -> Result<(Revision, Option<u64>), Status> {
-        let asked = Request::KeepAlive(id);
-        let _room = self.enter(asked).await?;
+        let request = Request::KeepAlive(id);
+        let _entered = self.enter(request).await?;
         let service = &self.client.service;
 
         // Read the revision first, so that a success never reports a revision after the lease
-        // ended. No reader is kept, because it would hold up the installation of a snapshot.
-        let local = |reader: Arc<Reader>| (reader.revision(), reader.lease(id));
-        let (mut revision, mut lease) = self.client.reader(asked).map(local)?;
+        // ended. No reader is kept, because it would keep the old keys in memory while a snapshot
+        // is installed.
+        let read_lease = |reader: Arc<Reader>| (reader.revision(), reader.lease(id));
+        let (mut revision, mut lease) = self.client.reader(request).map(read_lease)?;
+        // This member may lag behind the grant, so the lease counts as gone only after a barrier.
         if lease.is_none() {
             let barrier = service.handle.read_barrier();
-            let is_current = within(&*service.clock, service.lag_patience(), barrier).await;
-            (revision, lease) = self.client.reader(asked).map(local)?;
+            let is_current = within(&*service.clock, service.lag_timeout(), barrier).await;
+            (revision, lease) = self.client.reader(request).map(read_lease)?;
             if is_current.transpose()?.is_some() && lease.is_none() {
                 return Ok((revision, None));
             }
@@ -112,7 +119,7 @@ impl Call<'_> {
         };
 
         // The caller may have lost its permission in the meantime, or the lease may have ended.
-        let (latest, remains) = self.client.reader(asked).map(local)?;
+        let (latest, remains) = self.client.reader(request).map(read_lease)?;
         if ttl == 0 || lease.is_some() && remains.is_none() {
             return Ok((latest, None));
         }
@@ -126,7 +133,7 @@ impl Call<'_> {
         let service = &self.client.service;
         let from_leader = async {
             loop {
-                service.clock.timer(service.lag_patience()).await;
+                service.clock.timer(service.lag_timeout()).await;
                 if let Some(ttl) = self.renew_at_leader(id).await {
                     return ttl;
                 }
@@ -150,14 +157,14 @@ impl Call<'_> {
     async fn renew_at_leader(self, id: LeaseId) -> Option<u64> {
         let service = &self.client.service;
         let reader = service.reader().ok()?;
-        let asked = Request::KeepAlive(id);
-        let keyspace = self.client.authorize(&reader, asked).ok()?;
+        let request = Request::KeepAlive(id);
+        let keyspace = self.client.authorize(&reader, request).ok()?;
         let lease = reader.lease(id);
         drop(reader);
 
         // The leader does not check the caller, so a keyspace must be known to own the lease.
         let is_confined = keyspace.is_some();
-        if is_confined && !lease.is_some_and(|it| it.is_visible_in(keyspace.as_deref())) {
+        if is_confined && !lease.is_some_and(|lease| lease.is_visible_in(keyspace.as_deref())) {
             return None;
         }
         // A lease of a keyspace can be gone here because it has moved to another cluster.
@@ -171,15 +178,15 @@ impl Call<'_> {
         id: LeaseId,
         with_keys: bool,
     ) -> Result<(Revision, Option<TimeToLive>), Status> {
-        let asked = Request::TimeToLive { id, with_keys };
-        let entered = self.enter(asked).await?;
+        let request = Request::TimeToLive { id, with_keys };
+        let entered = self.enter(request).await?;
         let service = &self.client.service;
-        let is_patient = !self.terms.needs_leader;
+        let waits_for_leader = !self.terms.needs_leader;
 
         // Only the attached keys need this member to catch up.
         if !with_keys && service.serving() == Serving::Behind {
-            let local = |reader: Arc<Reader>| (reader.revision(), reader.lease(id));
-            if let (revision, Some(lease)) = self.client.reader(asked).map(local)?
+            let read_lease = |reader: Arc<Reader>| (reader.revision(), reader.lease(id));
+            if let (revision, Some(lease)) = self.client.reader(request).map(read_lease)?
                 && let Some(remaining_ms) = service.handle.ask_lease(id, false).await
             {
                 let state = TimeToLive {
@@ -193,9 +200,13 @@ impl Call<'_> {
 
         // Retry if the leader gives no TTL: it may be newly elected, or see the expiry first.
         // Without a leader, etcd lets this call wait longer than a read.
-        for retries in (0..3).rev() {
-            let reader = match self.client.fresh_reader(asked).await {
-                Err(error) if error == errors::NO_LEADER && retries > 0 && is_patient => continue,
+        for retries_left in (0..3).rev() {
+            let reader = match self.client.fresh_reader(request).await {
+                Err(error)
+                    if error == errors::NO_LEADER && retries_left > 0 && waits_for_leader =>
+                {
+                    continue;
+                }
                 reader => reader?,
             };
             let revision = reader.revision();
@@ -203,6 +214,7 @@ impl Call<'_> {
             let Some(lease) = lease else {
                 return Ok((revision, None));
             };
+
             let _reserved = if with_keys {
                 let bytes = reader
                     .lease_keys(id)
@@ -222,6 +234,7 @@ impl Call<'_> {
                 self.client
                     .authorize(&reader, Request::Changes(&Interval::Key(key.clone())))?;
             }
+
             if let Some(remaining_ms) = service.handle.ask_lease(id, false).await {
                 let remaining = remaining_ms / 1000;
                 let granted = lease.ttl;
@@ -243,6 +256,7 @@ impl Call<'_> {
     pub async fn leases(self) -> Result<(Revision, Vec<LeaseId>), Status> {
         let entered = self.enter(Request::Leases).await?;
         let reader = entered.scope.confine(self.client.service.reader()?);
+
         // Skip the response size limit, because the state's memory limit already bounds the leases.
         let bytes = reader.visible_lease_ids().len() * ID_BYTES;
         let reserved = self.client.unsent.wait(bytes).await;

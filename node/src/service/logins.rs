@@ -30,7 +30,7 @@ type Token = Arc<OnceCell<String>>;
 
 #[derive(Default)]
 pub(super) struct Logins {
-    key: Option<[u8; 32]>,
+    digest_key: Option<[u8; 32]>,
     /// The digests of each user's last correct password and last wrong one.
     checked: BTreeMap<(Arc<str>, bool), [u8; 32]>,
     checked_since_ms: u64,
@@ -64,10 +64,12 @@ impl Logins {
             self.own_tokens = 0;
             self.shared_tokens.clear();
         }
+
         if self.own_tokens < OWN_TOKENS_MAX {
             self.own_tokens += 1;
             return Arc::default();
         }
+
         let key = (Arc::clone(&credentials.user), credentials.revision);
         Arc::clone(self.shared_tokens.entry(key).or_default())
     }
@@ -84,9 +86,10 @@ impl Client {
     ) -> Result<bool, Status> {
         let service = Arc::clone(&self.service);
         let new_key = || service.random(|random| random as u8);
-        let key = *service.logins.lock().key.get_or_insert_with(new_key);
+        let key = *service.logins.lock().digest_key.get_or_insert_with(new_key);
         let salted = Sha256::new_with_prefix(key).chain_update(Sha256::digest(&hash));
         let digest: [u8; 32] = salted.chain_update(&password).finalize().into();
+
         let admission = &service.admission;
         let party = admission.accounts.claimant(client, Host::of(&self.caller));
         let cost = if &*user == ROOT {
@@ -95,6 +98,8 @@ impl Client {
             HASH_COST
         };
         let turn = Share::new(&admission.hashing, &party).turn(cost).await;
+
+        // Consult the cache only in the user's turn. Otherwise, guesses would bypass the queue.
         if let Some(matches) = service
             .logins
             .lock()
@@ -102,6 +107,7 @@ impl Client {
         {
             return Ok(matches);
         }
+
         let from = self.caller.clone();
         // The result is kept even if the caller has given up, so that its next attempt succeeds.
         let check = move || {

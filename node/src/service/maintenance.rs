@@ -65,7 +65,7 @@ impl Standing {
             .member
             .members
             .iter()
-            .filter(|it| stalled.contains(&it.id));
+            .filter(|member| stalled.contains(&member.id));
         let names =
             Vec::from_iter(members.map(|member| format!("{} ({:x})", member.name, member.id)));
         (!names.is_empty()).then(|| {
@@ -84,27 +84,31 @@ impl Standing {
             .contains(&self.member.member_id)
     }
 
+    /// Returns the problems that this member's status reports as errors.
     pub fn errors(&self) -> Vec<String> {
         let mut errors = Vec::new();
         if self.member.leader == 0 {
             errors.push(errors::NO_LEADER.message.into_owned());
         }
+
         let phase = self.member.phase;
         if phase != Phase::Joined {
             errors.push(format!("quorate: this node is {}", phase.as_str()));
         } else if self.stored.is_none() {
             errors.push(errors::STATE_NOT_OPEN.message.into_owned());
         } else if self.member.serving != Serving::NoQuorum || self.member.leader != 0 {
+            // This branch skips a lack of quorum without a leader, which is reported above.
             let obstacle = serving::obstacle(&self.member);
             errors.extend(obstacle.map(|why| why.message.into_owned()));
         }
+
         for Alarm { kind, member } in &self.alarms {
             errors.push(format!("memberID:{member} alarm:{}", kind.name()));
         }
         errors.extend(
             self.damage
                 .iter()
-                .map(|it| format!("quorate: {}", it.report)),
+                .map(|damage| format!("quorate: {}", damage.report)),
         );
         errors.extend(self.shortage.map(|shortage| shortage.to_string()));
         errors
@@ -121,7 +125,7 @@ impl Service {
     pub(super) fn alarms(&self) -> Vec<Alarm> {
         self.handle
             .reader_for_status()
-            .map(|it| it.alarms())
+            .map(|reader| reader.alarms())
             .unwrap_or_default()
     }
 
@@ -131,6 +135,7 @@ impl Service {
         let time = self.handle.time();
         let last_ms = reader.as_ref().map_or(0, |reader| reader.last_change_ms());
         let lead_ms = last_ms.checked_sub(time.unix_ms);
+
         // The member responds to writes before it publishes its status.
         let applied = reader.as_ref().map_or(0, |reader| reader.batch_end());
         let mut member = self.handle.status();
@@ -139,10 +144,11 @@ impl Service {
             member.applied = applied;
             member.commit = member.commit.max(applied);
         }
+
         Standing {
             clock_skew_ms: time.skew_ms,
             timestamp_lead_ms: lead_ms
-                .filter(|it| *it > quorate_kv::CLOCK_TOLERANCE_MS)
+                .filter(|lead_ms| *lead_ms > quorate_kv::CLOCK_TOLERANCE_MS)
                 .unwrap_or(0),
             verdict: self.verdict(&member),
             member,
@@ -173,13 +179,14 @@ impl Call<'_> {
     pub async fn status(self) -> Result<Standing, Status> {
         let entered = self.enter(Request::Status).await?;
         let mut standing = self.client.service.standing();
+
         if let Some((keyspace, stored)) = entered.scope.keyspace().zip(standing.stored.as_mut()) {
             let usage = self.client.service.reader()?.usage(keyspace);
             stored.keys = usage.keys;
             stored.size_bytes = usage.bytes;
             stored.in_use_bytes = usage.bytes;
             stored.compact_revision = stored.compact_revision.max(keyspace.compacted);
-            let quota_bytes = Some(keyspace.settings.limits.quota_bytes).filter(|it| *it > 0);
+            let quota_bytes = Some(keyspace.settings.limits.quota_bytes).filter(|bytes| *bytes > 0);
             standing.quota_bytes = quota_bytes.or(standing.quota_bytes);
         }
         Ok(standing)
@@ -193,6 +200,7 @@ impl Call<'_> {
         service.state_opened().await?;
         service.reader_for_status()?;
         service.settled().await;
+
         let standing = self.status().await?;
         standing.stored.ok_or(errors::STATE_NOT_OPEN)?;
         Ok(standing)
@@ -200,11 +208,13 @@ impl Call<'_> {
 
     /// Returns the active alarms, including every one that was raised before this call.
     pub async fn alarms(self) -> Result<(Revision, Vec<Alarm>), Status> {
-        let _room = self.enter(Request::Alarms).await?;
+        let _entered = self.enter(Request::Alarms).await?;
+
         // `etcdctl endpoint health` takes this call as proof of a commit, because etcd proposes it.
         if self.client.service.serving() == Serving::Stalled {
             return Err(errors::STALLED);
         }
+
         let reader = self.client.fresh_reader(Request::Alarms).await?;
         Ok((reader.revision(), reader.alarms()))
     }
@@ -215,7 +225,7 @@ impl Call<'_> {
         alarm: Option<Alarm>,
         raised: bool,
     ) -> Result<(Revision, Vec<Alarm>), Status> {
-        let _room = self.enter(Request::Maintenance).await?;
+        let _entered = self.enter(Request::Maintenance).await?;
         let op = alarm.map_or(Op::Noop, |alarm| Op::Alarm { alarm, raised });
         let (revision, response) = propose(self.client, op).await?;
         let is_affected = raised || response == Response::Alarm { was_raised: true };
@@ -225,11 +235,12 @@ impl Call<'_> {
     /// Rejects every downgrade `target`, because no etcd release can read our files. `None` cancels
     /// a downgrade, which always succeeds.
     pub async fn downgrade(self, target: Option<&str>) -> Result<Revision, Status> {
-        let _room = self.enter(Request::Maintenance).await?;
+        let _entered = self.enter(Request::Maintenance).await?;
         let reader = self.client.fresh_reader(Request::Maintenance).await?;
         let Some(target) = target else {
             return Ok(reader.revision());
         };
+
         let numbers: Result<Vec<u64>, _> = target.split('.').map(str::parse).collect();
         Err(match numbers.as_deref() {
             Ok([3, 6] | [3, 6, _]) => Status::new(
@@ -243,7 +254,7 @@ impl Call<'_> {
 
     /// Raises the feature level, which rules out a rollback. Returns the old and the new level.
     pub async fn raise_feature_level(self) -> Result<(FeatureLevel, FeatureLevel), Status> {
-        let _room = self.enter(Request::Maintenance).await?;
+        let _entered = self.enter(Request::Maintenance).await?;
         let reader = self.client.fresh_reader(Request::Maintenance).await?;
         let previous = reader.members().feature_level;
         let service = &self.client.service;
@@ -254,15 +265,16 @@ impl Call<'_> {
     /// Hashes the stored key versions up to `revision`, so that members can be compared. Returns
     /// the store revision with the hash.
     pub async fn hash_kv(self, revision: Option<Revision>) -> Result<(Revision, HashKv), Status> {
-        let _room = self.enter(Request::Maintenance).await?;
+        let _entered = self.enter(Request::Maintenance).await?;
         let service = Arc::clone(&self.client.service);
         let reader = service.reader()?;
+
         // Hashing visits every key, so it runs on a blocking thread.
         let hash = move || {
             let started_ns = service.clock.monotonic_ns();
             let hashed = reader.hash_kv(revision.unwrap_or(Revision(0)))?;
-            let of = &service.metrics.server;
-            let timer = revision.map_or(&of.hash_duration, |_| &of.hash_rev_duration);
+            let metrics = &service.metrics.server;
+            let timer = revision.map_or(&metrics.hash_duration, |_| &metrics.hash_rev_duration);
             timer.observe(service.clock.seconds_since(started_ns));
             Ok((reader.revision(), hashed))
         };
@@ -271,7 +283,7 @@ impl Call<'_> {
 
     /// Transfers leadership to the voter `to`, like etcd's `MoveLeader`. Fails on a non-leader.
     pub async fn move_leader(self, to: u64) -> Result<(), Status> {
-        let _room = self.enter(Request::Maintenance).await?;
+        let _entered = self.enter(Request::Maintenance).await?;
         let handle = &self.client.service.handle;
         handle.transfer_leader(Some(to)).await?;
         Ok(())

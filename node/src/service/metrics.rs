@@ -32,13 +32,15 @@ impl Service {
     pub fn render_metrics(&self) -> String {
         // Serialize scrapes, so that one does not miss the series that another is resetting.
         let _rendering = self.rendering.lock();
+
         let standing = self.standing();
-        picture(self, &standing);
-        membership(&self.metrics.server, &standing.member);
-        volume(self);
+        update_member_gauges(self, &standing);
+        update_membership_gauges(&self.metrics.server, &standing.member);
+        update_volume_gauges(self);
         let backups = &self.config.backups;
         backups.archiver.iter().for_each(|it| it.update_metrics());
         backups.restorer.iter().for_each(|it| it.update_metrics());
+
         let of = &self.metrics.server;
         of.clock_skew.set(standing.clock_skew_ms / 1000);
         of.timestamp_lead
@@ -52,6 +54,8 @@ impl Service {
             .set(signed(standing.memory.limit_bytes));
         of.memory_state_limit_bytes
             .set(signed(self.memory_limit().state_bytes));
+
+        // These are etcd's feature gates, with the values that match this member's behavior.
         let comparison = self.config.comparison;
         for (name, stage, is_on) in [
             ("InitialCorruptCheck", "ALPHA", comparison.at_start),
@@ -64,21 +68,26 @@ impl Service {
                 .with_label_values(&[name, stage])
                 .set(is_on.into());
         }
+
         self.update_shortage();
         self.update_switch_metric();
-        verdict(of, &standing);
+        update_verdict_gauges(of, &standing);
+
+        // Reset the gauge, so that the series of disarmed alarms disappear.
         of.alarms.reset();
         for alarm in self.alarms() {
             of.alarms
                 .with_label_values(&[&*hex(alarm.member), alarm.kind.name()])
                 .set(1);
         }
+
         if let Some(reader) = self.handle.reader_for_status() {
             of.auth_revision.set(signed(reader.auth().status.revision));
             of.memory_state_bytes.set(signed(reader.memory().bytes));
             of.leases.set(signed(reader.leases_total()));
             self.update_keyspace_metrics(&reader);
         }
+
         let gauges = [
             &of.watch_streams,
             &of.watchers,
@@ -112,7 +121,7 @@ impl Service {
     }
 }
 
-fn verdict(metrics: &ServerMetrics, standing: &Standing) {
+fn update_verdict_gauges(metrics: &ServerMetrics, standing: &Standing) {
     let verdict = &standing.verdict;
     for health in Health::ALL {
         let gauge = metrics.cluster_health.with_label_values(&[health.as_str()]);
@@ -130,7 +139,7 @@ fn verdict(metrics: &ServerMetrics, standing: &Standing) {
     }
 }
 
-fn volume(service: &Service) {
+fn update_volume_gauges(service: &Service) {
     let metrics = &service.metrics.server;
     let volume = service.handle.volume();
     let space = volume.space();
@@ -140,7 +149,8 @@ fn volume(service: &Service) {
     metrics.volume_reserve_bytes.set(signed(reserve_bytes));
 }
 
-fn picture(service: &Service, standing: &Standing) {
+/// Sets the gauges for this member's Raft state, its load and its store.
+fn update_member_gauges(service: &Service, standing: &Standing) {
     let metrics = &service.metrics.server;
     let member = &*standing.member;
     metrics
@@ -159,20 +169,24 @@ fn picture(service: &Service, standing: &Standing) {
     metrics
         .quota_bytes
         .set(standing.quota_bytes.map_or(-1, signed));
+
     let (requests, bytes) = service.admission.inflight();
     metrics.inflight_requests.set(signed(requests as u64));
     metrics.inflight_bytes.set(signed(bytes as u64));
     let unsent = service.admission.unsent.held();
     metrics.unsent_bytes.set(signed(unsent as u64));
+
     for role in [Role::Follower, Role::Candidate, Role::Leader, Role::Learner] {
         let gauge = metrics.raft_role.with_label_values(&[role.as_str()]);
         gauge.set(has_role(role));
     }
+
     if member.member_id != 0 {
         let id = hex(member.member_id);
         service.metrics.network.know(&id);
         metrics.server_id.with_label_values(&[&id]).set(1);
     }
+
     if let Some(stored) = &standing.stored {
         metrics.cluster_version.with_label_values(&["3.7"]).set(1);
         metrics.db_total_bytes.set(signed(stored.size_bytes));
@@ -183,7 +197,8 @@ fn picture(service: &Service, standing: &Standing) {
     }
 }
 
-fn membership(metrics: &ServerMetrics, member: &MemberStatus) {
+/// Sets the gauges for the peers' progress, and for the members' names and number.
+fn update_membership_gauges(metrics: &ServerMetrics, member: &MemberStatus) {
     // Reset the gauge, so that the series of removed members disappear.
     metrics.raft_peer_matched.reset();
     for peer in &member.peers {
@@ -195,6 +210,7 @@ fn membership(metrics: &ServerMetrics, member: &MemberStatus) {
                 .set(signed(matched));
         }
     }
+
     metrics.member_info.reset();
     for known in member.members.iter() {
         let id = hex(known.id);
@@ -203,6 +219,7 @@ fn membership(metrics: &ServerMetrics, member: &MemberStatus) {
         let labels = [&*id, name.unwrap_or(&id)];
         metrics.member_info.with_label_values(&labels).set(1);
     }
+
     let learners = member.members.iter().filter(|member| member.learner);
     let learners = learners.count() as u64;
     let voters = member.members.len() as u64 - learners;

@@ -196,6 +196,8 @@ impl Client {
         };
         let held = share.hold(Limits::REQUEST_BYTES + bytes);
         let held = held.ok_or(errors::TOO_MANY_REQUESTS)?;
+
+        // Dropping `Admitted` reverts these counters.
         let admission = &self.service.admission;
         self.shares.calls.fetch_add(1, Ordering::Relaxed);
         admission.calls.fetch_add(1, Ordering::Relaxed);
@@ -208,6 +210,7 @@ impl Client {
         let reader = self.service.handle.reader_for_status();
         let keyspace = reader.and_then(|reader| reader.keyspace_of(self.credentials.as_ref()));
         self.identify(keyspace.as_deref());
+
         let share = if is_watch {
             &self.watching
         } else {
@@ -296,11 +299,13 @@ impl Service {
         admission
             .resident_bytes
             .store(resident_bytes, Ordering::Relaxed);
+
         let is_short = self.pressure() >= Pressure::Short;
         self.metrics
             .server
             .memory_pressure
             .set(self.pressure() as i64);
+
         self.logins.lock().expire(self.now_ms());
 
         // Each may borrow half of what the others have left.
@@ -308,6 +313,8 @@ impl Service {
         let loan =
             |held: usize, own: usize| spare_bytes.saturating_add(held.saturating_sub(own)) / 2;
 
+        // The order is that of `memory_budgets`. The number limits a loan to a multiple of the
+        // budget.
         let budgets = [
             (&admission.requests, BORROWED_MULTIPLE),
             (&admission.received, BORROWED_MULTIPLE),
@@ -320,6 +327,7 @@ impl Service {
             let kept = budget.limit().min(budget.held() + own / 8);
             let lent = loan(budget.held(), own).min(own.saturating_mul(multiple));
             let enlarged = (own + lent).min(ENLARGED_BYTES_MAX);
+
             budget.set_strict(is_short);
             budget.set_limit(match is_short {
                 true => own / SHORT_PARTS,
@@ -327,6 +335,7 @@ impl Service {
             });
         }
 
+        // Without plenty of memory, connections keep what they have borrowed, but borrow no more.
         let (held, own) = self.connection_bytes();
         let bytes = match is_short {
             true => own / SHORT_PARTS,
@@ -335,6 +344,7 @@ impl Service {
         };
         let connections = bytes / Limits::CONNECTION_BYTES;
         (admission.connections_max).store(connections, Ordering::Relaxed);
+
         if is_short {
             admission.shortage.notify_waiters();
         }
@@ -348,10 +358,10 @@ impl Service {
     /// Returns the memory of the open connections, and their own budget.
     fn connection_bytes(&self) -> (usize, usize) {
         let open = usize::try_from(self.metrics.server.connections.get()).unwrap_or(0);
-        let own = self.limits().connections;
+        let own_connections = self.limits().connections;
         (
             open * Limits::CONNECTION_BYTES,
-            own * Limits::CONNECTION_BYTES,
+            own_connections * Limits::CONNECTION_BYTES,
         )
     }
 
@@ -367,8 +377,8 @@ impl Service {
     /// Returns the part of the state's budget that is neither used nor borrowed.
     pub(super) fn spare_bytes(&self) -> u64 {
         let [requests, received, _, watching, _] = memory_budgets(self.limits());
-        let (connections, own) = self.connection_bytes();
-        let borrowed = connections.saturating_sub(own)
+        let (held, own) = self.connection_bytes();
+        let borrowed = held.saturating_sub(own)
             + self.admission.requests.held().saturating_sub(requests)
             + self.admission.received.held().saturating_sub(received)
             + self.admission.watching.held().saturating_sub(watching);

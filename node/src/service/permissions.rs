@@ -72,7 +72,7 @@ pub(super) enum Request<'a> {
 
 /// An admitted request. Dropping it frees its admission slot.
 pub(super) struct Entered<'a> {
-    _room: Admitted<'a>,
+    _admitted: Admitted<'a>,
     pub(super) scope: Scope,
     _meter: Option<Meter<'a>>,
 }
@@ -224,9 +224,9 @@ impl Client {
     pub(super) fn authorize(
         &self,
         reader: &Reader,
-        asked: Request<'_>,
+        request: Request<'_>,
     ) -> Result<Option<Arc<Keyspace>>, Status> {
-        self.check(reader, asked, asked.access())
+        self.check(reader, request, request.access())
     }
 
     /// Checks a request as it arrives. The keys of a keyspace's client have no prefix yet, so they
@@ -234,35 +234,40 @@ impl Client {
     fn authorize_arrival(
         &self,
         reader: &Reader,
-        asked: Request<'_>,
+        request: Request<'_>,
     ) -> Result<Option<Arc<Keyspace>>, Status> {
-        let access = asked.access();
+        let access = request.access();
         let is_confined = reader.keyspace_of(self.credentials.as_ref()).is_some();
         if !is_confined || matches!(access, Access::Anybody) {
-            return self.check(reader, asked, access);
+            return self.check(reader, request, access);
         }
+
         // The client may have been removed from its keyspace since `is_confined` was computed.
-        let keyspace = self.check(reader, asked, Access::AnyUser)?;
+        let keyspace = self.check(reader, request, Access::AnyUser)?;
         keyspace.map(Some).ok_or(errors::PERMISSION_DENIED)
     }
 
+    /// Checks that the caller has `access`, and that its keyspace, if any, allows this kind of
+    /// request. Returns that keyspace.
     fn check(
         &self,
         reader: &Reader,
-        asked: Request<'_>,
+        request: Request<'_>,
         access: Access<'_>,
     ) -> Result<Option<Arc<Keyspace>>, Status> {
         if self.caller.identity == Identity::Node {
             return Ok(None);
         }
+
         if self.service.settings.awaits_auth()
             && is_new(reader)
-            && asked.served_by() != ServedBy::Nodes
+            && request.served_by() != ServedBy::Nodes
         {
             return Err(errors::AWAITS_AUTH);
         }
+
         match reader.authorize(self.credentials.as_ref(), access) {
-            Ok(Some(_)) if !asked.is_served_in_keyspace() => Err(errors::PERMISSION_DENIED),
+            Ok(Some(_)) if !request.is_served_in_keyspace() => Err(errors::PERMISSION_DENIED),
             Ok(keyspace) => Ok(keyspace),
             Err(_) if self.has_bad_token => Err(errors::INVALID_TOKEN),
             Err(error) => Err(error.into()),
@@ -270,9 +275,9 @@ impl Client {
     }
 
     /// Returns the state as the caller may see it, if that state allows the request.
-    pub(super) fn reader(&self, asked: Request<'_>) -> Result<Arc<Reader>, Status> {
+    pub(super) fn reader(&self, request: Request<'_>) -> Result<Arc<Reader>, Status> {
         let reader = self.service.reader()?;
-        Ok(match self.authorize(&reader, asked)? {
+        Ok(match self.authorize(&reader, request)? {
             Some(keyspace) => Arc::new(reader.confined_to(keyspace)),
             None => reader,
         })
@@ -280,29 +285,30 @@ impl Client {
 
     /// Like `reader`, but linearizable: the state includes every write acknowledged before this
     /// call.
-    pub(super) async fn fresh_reader(&self, asked: Request<'_>) -> Result<Arc<Reader>, Status> {
+    pub(super) async fn fresh_reader(&self, request: Request<'_>) -> Result<Arc<Reader>, Status> {
         self.service.handle.read_barrier().await?;
-        self.reader(asked)
+        self.reader(request)
     }
 
     /// Authorizes a request. This member may lag, so it catches up and checks again before
     /// rejecting.
-    pub(super) async fn permit(&self, asked: Request<'_>) -> Result<Scope, Status> {
+    pub(super) async fn permit(&self, request: Request<'_>) -> Result<Scope, Status> {
         let check = || {
-            let reader = match asked.served_by() {
+            let reader = match request.served_by() {
                 ServedBy::Nodes => self.service.handle.reader_for_status(),
                 ServedBy::Members | ServedBy::Voters => self.service.handle.reader(),
             };
-            reader.map(|reader| self.authorize_arrival(&reader, asked))
+            reader.map(|reader| self.authorize_arrival(&reader, request))
         };
-        let keyspace = match (check(), asked) {
+
+        let keyspace = match (check(), request) {
             (Some(Ok(keyspace)), _) => keyspace,
             // A node whose store is not open can still report its status.
             (None, Request::Status | Request::Overview) => None,
             // KV requests are authorized again when they are read or applied, so they can pass
             // while the store is not open. That does not cover `--await-auth` or a user's keyspace.
             (None, _)
-                if asked.is_kv()
+                if request.is_kv()
                     && !self.service.settings.awaits_auth()
                     && self.credentials.is_none() =>
             {
@@ -312,9 +318,10 @@ impl Client {
                 let barrier = self.service.handle.read_barrier().await;
                 // Health checks take "permission denied" for a linearizable read as proof of a
                 // quorum. For other requests, the local auth state decides without one.
-                if matches!(asked, Request::Range(range) if !range.serializable) {
+                if matches!(request, Request::Range(range) if !range.serializable) {
                     barrier?;
                 }
+
                 let obstacle = || self.service.start_obstacle();
                 let checked =
                     check().ok_or_else(|| obstacle().unwrap_or(errors::STATE_NOT_OPEN))?;
@@ -327,35 +334,40 @@ impl Client {
 
 impl<'a> Call<'a> {
     /// Admits and authorizes the call, or rejects it. Every call of etcd's API starts here.
-    pub(super) async fn enter(self, asked: Request<'_>) -> Result<Entered<'a>, Status> {
-        let _meter = self.client.meter(asked);
-        let served_by = asked.served_by();
-        self.check_placement(asked)?;
+    pub(super) async fn enter(self, request: Request<'_>) -> Result<Entered<'a>, Status> {
+        let _meter = self.client.meter(request);
+        let served_by = request.served_by();
+        self.check_placement(request)?;
         let service = &self.client.service;
+
         // A learner rejects most calls whether or not it has caught up, so they need not wait.
-        let is_futile = served_by == ServedBy::Voters
+        let is_rejected_as_learner = served_by == ServedBy::Voters
             && !service.handle.catch_up().may_serve()
             && service.member().is_standby;
-        if served_by != ServedBy::Nodes && !is_futile {
-            let is_watch = matches!(asked, Request::Watch(_));
+        if served_by != ServedBy::Nodes && !is_rejected_as_learner {
+            let is_watch = matches!(request, Request::Watch(_));
             let needs_quorum = served_by == ServedBy::Voters && !is_watch;
             self.await_member(needs_quorum).await?;
             if self.terms.needs_leader && !is_watch {
                 service.failed_over(1).await;
             }
         }
-        let is_urgent = matches!(asked, Request::KeepAlive(_) | Request::Status);
-        let _room = self.admit(served_by, is_urgent)?;
-        if self.client.is_read_only && asked.may_change_something() {
+
+        let is_urgent = matches!(request, Request::KeepAlive(_) | Request::Status);
+        let _admitted = self.admit(served_by, is_urgent)?;
+
+        if self.client.is_read_only && request.may_change_something() {
             return Err(errors::READ_ONLY);
         }
-        let scope = self.client.permit(asked).await?;
+        let scope = self.client.permit(request).await?;
+
         // Throttling keep-alives could expire a lease. Watchers are charged when they are created.
-        if self.client.is_metered && !matches!(asked, Request::KeepAlive(_) | Request::Watch(_)) {
+        if self.client.is_metered && !matches!(request, Request::KeepAlive(_) | Request::Watch(_)) {
             scope.admit_request().await?;
         }
+
         Ok(Entered {
-            _room,
+            _admitted,
             scope,
             _meter,
         })
@@ -398,11 +410,13 @@ impl<'a> Call<'a> {
         if member.is_standby && served_by == ServedBy::Voters {
             return Err(errors::NOT_SUPPORTED_FOR_LEARNER);
         }
+
         match self.terms.api_version {
             ApiVersion::Absent => {}
-            ApiVersion::Labelled(at) => service.api_versions[at].inc(),
+            ApiVersion::Labelled(index) => service.api_versions[index].inc(),
             ApiVersion::Malformed => return Err(errors::INVALID_CLIENT_API_VERSION),
         }
+
         if self.terms.needs_leader && service.lacks_leader() {
             return Err(errors::NO_LEADER);
         }

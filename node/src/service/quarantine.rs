@@ -19,6 +19,7 @@ impl Call<'_> {
         if service.handle.quarantine() == Some(Quarantined::Copied) {
             service.leave_copied_history().await?;
         }
+
         let handle = Handle::clone(&service.handle);
         let ended = offload(move || handle.end_quarantine()).await;
         ended.ok_or(errors::STOPPED)?.map_err(|error| {
@@ -37,12 +38,14 @@ impl Call<'_> {
             );
             return Err(Status::new(Code::InvalidArgument, why));
         }
+
         let service = &self.client.service;
         service.handle.read_barrier().await?;
         if service.authorities().is_none() {
             let why = "quorate: recording CAs requires feature level 5";
             return Err(Status::new(Code::FailedPrecondition, why));
         }
+
         service.apply(Op::TrustAuthorities(trusted)).await.map(drop)
     }
 }
@@ -63,6 +66,7 @@ impl Service {
     /// Raises the revision as a restore does, and compacts so that watchers start over.
     async fn leave_copied_history(&self) -> Result<(), Status> {
         self.handle.read_barrier().await?;
+
         let level = || self.reader().map(|reader| reader.members().feature_level);
         if level()? < FeatureLevel::TIMESTAMPS {
             self.handle.raise_feature_level().await?;
@@ -71,12 +75,14 @@ impl Service {
             let why = "quorate: adopting a copy requires feature level 4. Remove max-feature-level";
             return Err(Status::new(Code::FailedPrecondition, why));
         }
+
         let alarms = self.reader()?.alarms();
         if alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt) {
             let why = "quorate: the copy has a CORRUPT alarm, so it cannot be adopted. Restore the \
                        cluster from other copies or from its archive";
             return Err(Status::new(Code::FailedPrecondition, why));
         }
+
         let above = self.handle.revision_after_loss(self.reader()?.revision());
         let revision = self.apply(Op::RaiseRevision(above)).await?;
         let compact = Compact {
@@ -84,6 +90,7 @@ impl Service {
             physical: false,
         };
         self.apply(Op::Compact(compact)).await?;
+
         tracing::warn!(
             revision = revision.0,
             "raised the revision of the copied data"

@@ -12,7 +12,7 @@ const FIRST_PAGE_KEYS: i64 = 10;
 
 /// The remaining pages of a streamed range.
 pub struct Pages {
-    rest: RangeRequest,
+    remaining: RangeRequest,
     /// The sort order within each page. As in etcd, the pages themselves are in key order.
     sort_target: SortTarget,
     page_keys: i64,
@@ -23,9 +23,11 @@ pub struct Pages {
 }
 
 impl Pages {
+    /// Validates `request`, and prepares pages of about `page_bytes` each.
     pub fn new(mut request: RangeRequest, page_bytes: usize) -> Result<Self, Status> {
         validate::range(&request)?;
-        let unserved = |what| {
+
+        let unsupported = |what| {
             Err(Status::new(
                 Code::Unimplemented,
                 format!("RangeStream does not support {what}"),
@@ -33,17 +35,20 @@ impl Pages {
         };
         match (request.sort_order, request.sort_target) {
             (SortOrder::None, _) | (SortOrder::Ascend, SortTarget::Key) => {}
-            _ => return unserved("custom sort orders"),
+            _ => return unsupported("custom sort orders"),
         }
         if request.has_revision_bounds() {
-            return unserved("revision filters");
+            return unsupported("revision filters");
         }
+
+        // Pages are read in key order, so that each can continue after the last key of the
+        // previous.
         let sort_target = std::mem::replace(&mut request.sort_target, SortTarget::Key);
         if request.limit <= 0 {
             request.limit = i64::MAX;
         }
         Ok(Self {
-            rest: request,
+            remaining: request,
             sort_target,
             page_keys: FIRST_PAGE_KEYS,
             page_bytes,
@@ -59,6 +64,7 @@ impl Pages {
     /// Reads the next page. Only the last one has `revision`, `more` and `count` set.
     pub async fn next(&mut self, call: Call<'_>) -> Result<RangeResult, Status> {
         let mut page = self.next_by_key(call).await?;
+
         let order = |a: &KeyValue, b: &KeyValue| match self.sort_target {
             SortTarget::Key | SortTarget::Unknown => Ordering::Equal,
             SortTarget::Version => a.version.cmp(&b.version),
@@ -67,23 +73,27 @@ impl Pages {
             SortTarget::Value => a.value.cmp(&b.value),
         };
         page.kvs.sort_by(order);
-        if self.rest.keys_only {
+
+        // The values may have been read only for sorting.
+        if self.remaining.keys_only {
             page.kvs.iter_mut().for_each(|kv| kv.value.clear());
         }
         Ok(page)
     }
 
+    /// Reads the next page in key order, and advances the remaining request past it.
     async fn next_by_key(&mut self, call: Call<'_>) -> Result<RangeResult, Status> {
-        let rest = &mut self.rest;
+        let remaining = &mut self.remaining;
         let request = RangeRequest {
-            limit: self.page_keys.min(rest.limit),
-            keys_only: rest.keys_only && self.sort_target != SortTarget::Value,
-            ..rest.clone()
+            limit: self.page_keys.min(remaining.limit),
+            keys_only: remaining.keys_only && self.sort_target != SortTarget::Value,
+            ..remaining.clone()
         };
         let page = call.range(request, |page, _| page).await?;
         let (revision, count) = *self.first.get_or_insert((page.revision, page.count));
-        rest.limit -= page.kvs.len() as i64;
-        let Some(last) = page.kvs.last().filter(|_| page.more && rest.limit > 0) else {
+        remaining.limit -= page.kvs.len() as i64;
+
+        let Some(last) = page.kvs.last().filter(|_| page.more && remaining.limit > 0) else {
             self.is_done = true;
             return Ok(RangeResult {
                 revision,
@@ -91,15 +101,21 @@ impl Pages {
                 ..page
             });
         };
+
+        // The next page starts at the smallest key after the last one.
         let start = [&last.key[..], &[0]].concat().into();
-        rest.interval = match rest.interval.end() {
+        remaining.interval = match remaining.interval.end() {
             Some(end) => Interval::Between { start, end },
             None => Interval::From(start),
         };
-        rest.serializable = true;
-        if rest.revision.0 <= 0 {
-            rest.revision = revision;
+
+        // All pages read one revision. This member has it by now, so later pages need no quorum.
+        remaining.serializable = true;
+        if remaining.revision.0 <= 0 {
+            remaining.revision = revision;
         }
+
+        // Adjust the number of keys, so that the pages approach their target size.
         let bytes: usize = page
             .kvs
             .iter()
@@ -110,6 +126,7 @@ impl Pages {
         } else if bytes > 2 * self.page_bytes {
             self.page_keys = (self.page_keys / 2).max(1);
         }
+
         Ok(RangeResult {
             kvs: page.kvs,
             ..RangeResult::default()

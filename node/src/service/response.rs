@@ -125,6 +125,8 @@ impl<'a> Call<'a> {
         let Some(reader) = self.client.service.handle.reader() else {
             return Ok(Room::default());
         };
+
+        // Weighing a large response takes long, so only a short one is weighed inline.
         let mut weight = reader.weigh(reads, SHORT);
         if !weight.is_within(SHORT) {
             let reads = reads.clone();
@@ -133,14 +135,17 @@ impl<'a> Call<'a> {
                 .offload(move || Ok(reader.weigh(&reads, Weight::MAX)))
                 .await?;
         }
+
         self.room(scope, weight, true).await
     }
 
-    async fn room(self, scope: &Scope, weight: Weight, is_needed: bool) -> Result<Room, Status> {
+    /// Applies the keyspace's rate limit to a response, and reserves its memory. A response in
+    /// pieces always gets a reservation, and a whole one only with `must_reserve`.
+    async fn room(self, scope: &Scope, weight: Weight, must_reserve: bool) -> Result<Room, Status> {
         let prepaid = scope.admit_response(weight.bytes).await?;
         let held = if self.is_in_pieces(weight) {
             Some(hold(self.client, PIECE_BYTES as u64 + weight.selected_bytes).await?)
-        } else if is_needed {
+        } else if must_reserve {
             reserve(self.client, weight.bytes).await?
         } else {
             None
@@ -148,7 +153,7 @@ impl<'a> Call<'a> {
         Ok(Room { held, prepaid })
     }
 
-    /// Reads a response, and passes it to `make`, on a blocking thread if it is large. A write
+    /// Reads a response, and passes it to `convert`, on a blocking thread if it is large. A write
     /// passes the `room` that it reserved before it was proposed.
     pub(super) async fn respond<T: Send + 'static>(
         self,
@@ -156,9 +161,11 @@ impl<'a> Call<'a> {
         stopwatch: &mut Stopwatch<'_>,
         mut unread: Unread,
         room: Option<Room>,
-        make: impl FnOnce(TxnOpResult) -> T + Send + 'static,
+        convert: impl FnOnce(TxnOpResult) -> T + Send + 'static,
     ) -> Result<T, Status> {
         let client = self.client;
+
+        // Weighing a large response takes long, so only a short one is weighed inline.
         stopwatch.enter(Phase::Room);
         let mut weight = unread.weigh(SHORT)?;
         let is_busy = client.unsent.held_by_client() > BUSY_BYTES;
@@ -169,6 +176,7 @@ impl<'a> Call<'a> {
                 .await?;
         }
         client.count_response(stopwatch.key(), room.is_some(), weight);
+
         let Room { held, prepaid } = match room {
             Some(room) => room,
             // A short response needs no memory reservation, because it is charged once it is built.
@@ -177,39 +185,45 @@ impl<'a> Call<'a> {
                     .await?
             }
         };
+
         stopwatch.enter(Phase::Read);
         let scope = scope.as_of(unread.keyspace());
         let is_in_pieces = self.is_in_pieces(weight);
         let whole_bytes_max = client.service.config.whole_bytes_max;
+
         // The memory stays reserved until the work ends, even if the client leaves.
         let work = move || {
             if !is_in_pieces {
                 let result = scope.outbound_prepaid(unread.read()?, prepaid)?;
                 return Ok((
-                    make(result),
+                    convert(result),
                     Lists {
                         lists: Vec::new(),
                         held,
                     },
                 ));
             }
+
+            // The lists are read later, so charge the rate limit for all of them now.
             scope.charge_response(weight.bytes, prepaid);
             let (outline, lists) = unread.outline()?;
             let list = |pairs| List::new(Source::Pairs(pairs), scope.clone(), whole_bytes_max);
             let lists = lists.into_iter().map(list).collect();
-            Ok((make(outline), Lists { lists, held }))
+            Ok((convert(outline), Lists { lists, held }))
         };
-        let (made, lists) = if is_short {
+
+        let (converted, lists) = if is_short {
             work()
         } else {
             client
                 .offload_sized(weight.bytes.min(whole_bytes_max as u64), work)
                 .await
         }?;
-        if let Some(wanted) = self.lists.filter(|_| is_in_pieces) {
-            assert!(wanted.set(lists).is_ok(), "a call has one response");
+
+        if let Some(slot) = self.lists.filter(|_| is_in_pieces) {
+            assert!(slot.set(lists).is_ok(), "a call has one response");
         }
-        Ok(made)
+        Ok(converted)
     }
 }
 
@@ -234,6 +248,7 @@ pub(super) async fn hold(client: &Client, bytes: u64) -> Result<Held, Status> {
         );
         return Err(Status::new(Code::ResourceExhausted, text));
     }
+
     let held = client
         .unsent
         .wait(usize::try_from(bytes).unwrap_or(usize::MAX));

@@ -57,15 +57,19 @@ impl Service {
         let mut before = self.reading();
         loop {
             self.clock.timer(INTERVAL).await;
+
             let now = self.reading();
             let seconds = (now.monotonic_ms - before.monotonic_ms).max(1) as f32 / 1000.0;
-            let reads = added(&before.reads, &now.reads);
-            let writes = added(&before.writes, &now.writes);
+            let reads = requests_between(&before.reads, &now.reads);
+            let writes = requests_between(&before.writes, &now.writes);
             let revisions = now.revision.zip(before.revision);
             let [_, watchers, ..] = self.hub.lock().counts();
             let point = Point {
                 at_ms: self.unix_ms(),
-                bytes: self.handle.reader_for_status().map(|it| it.sizes().in_use),
+                bytes: self
+                    .handle
+                    .reader_for_status()
+                    .map(|reader| reader.sizes().in_use),
                 watchers,
                 leader_changes: self.metrics.member.leader_changes.get(),
                 reads: total(&reads) as f32 / seconds,
@@ -75,9 +79,10 @@ impl Service {
                 write_ms: p99_ms(&writes),
             };
             before = now;
+
             let mut points = self.points.lock();
             // If the clock was set back, drop the chart points that now lie in the future.
-            points.retain(|it| it.at_ms < point.at_ms);
+            points.retain(|earlier| earlier.at_ms < point.at_ms);
             if points.len() == POINTS_MAX {
                 points.pop_front();
             }
@@ -89,7 +94,7 @@ impl Service {
     pub(crate) fn samples(&self, after_ms: u64) -> Samples {
         let limited = self.limited_keyspaces();
         let points = self.points.lock();
-        let known = points.iter().position(|it| it.at_ms == after_ms);
+        let known = points.iter().position(|point| point.at_ms == after_ms);
         Samples {
             is_continued: known.is_some(),
             points: Vec::from_iter(points.range(known.map_or(0, |at| at + 1)..).cloned()),
@@ -101,14 +106,17 @@ impl Service {
         let [reads, writes] = self.timers.reads_and_writes();
         Reading {
             monotonic_ms: self.now_ms(),
-            revision: self.handle.reader_for_status().map(|it| it.revision().0),
+            revision: self
+                .handle
+                .reader_for_status()
+                .map(|reader| reader.revision().0),
             reads,
             writes,
         }
     }
 }
 
-fn added(before: &Buckets, now: &Buckets) -> Buckets {
+fn requests_between(before: &Buckets, now: &Buckets) -> Buckets {
     let pairs = before.iter().zip(now);
     Vec::from_iter(pairs.map(|(before, now)| (now.0, now.1.saturating_sub(before.1))))
 }
@@ -120,7 +128,9 @@ fn total(buckets: &Buckets) -> u64 {
 /// Estimates the 99th percentile of a histogram, interpolating only between finite bucket bounds.
 fn p99_ms(buckets: &Buckets) -> Option<f32> {
     let rank = Some(total(buckets) as f64 * 0.99).filter(|rank| *rank > 0.0)?;
-    let at = buckets.iter().position(|it| it.1 as f64 >= rank)?;
+    let at = buckets
+        .iter()
+        .position(|(_, count)| *count as f64 >= rank)?;
     let (upper, within) = buckets[at];
     let seconds = match at.checked_sub(1).map(|at| buckets[at]) {
         None => upper,

@@ -71,9 +71,9 @@ impl Service {
 
     /// Waits until a stream that requires a leader must end, and returns its error.
     async fn stays_leaderless(&self, may_move: bool) -> Status {
-        let left = || self.until_leaderless_for(LEADERLESS_STREAM_ELECTIONS);
-        while !left().is_zero() {
-            self.clock.timer(left()).await;
+        let time_left = || self.until_leaderless_for(LEADERLESS_STREAM_ELECTIONS);
+        while !time_left().is_zero() {
+            self.clock.timer(time_left()).await;
         }
 
         // etcd's Go client resumes a watch after the first error, and gives it up after the second.
@@ -86,7 +86,11 @@ impl Service {
     /// Waits until this member is cut off, and returns the error for that.
     pub(crate) async fn gets_cut_off(self: Arc<Self>) -> Status {
         let mut states = self.watch_serving();
-        drop(states.wait_for(|(it, _)| *it == Serving::CutOff).await);
+        drop(
+            states
+                .wait_for(|(serving, _)| *serving == Serving::CutOff)
+                .await,
+        );
         errors::CUT_OFF
     }
 }
@@ -112,15 +116,15 @@ impl Client {
 
 impl Call<'_> {
     /// Records that the client needs a quorum. Fails if the member's disk could not serve the call.
-    pub(super) fn check_placement(self, asked: Request<'_>) -> Result<(), Status> {
-        if self.client.needs_quorum.is_none() || asked.served_by() != ServedBy::Voters {
+    pub(super) fn check_placement(self, request: Request<'_>) -> Result<(), Status> {
+        if self.client.needs_quorum.is_none() || request.served_by() != ServedBy::Voters {
             return Ok(());
         }
         self.client.note_quorum_use();
 
         // With this error, a load balancer can repeat the request on another member.
         let service = &self.client.service;
-        if asked.is_kv() && service.serving() == Serving::Out {
+        if request.is_kv() && service.serving() == Serving::Out {
             let member = service.member();
             if member.phase == Phase::Joined && member.resources.sheds_clients {
                 return obstacle(&member).map_or(Ok(()), Err);

@@ -31,8 +31,8 @@ const WORK_MAX: Duration = Duration::from_millis(20);
 /// A snapshot download in progress. It keeps its segments on disk until it is dropped.
 pub struct Download {
     source: Source,
-    began_ns: u64,
-    _turn: OwnedSemaphorePermit,
+    started_ns: u64,
+    _permit: OwnedSemaphorePermit,
 }
 
 enum Source {
@@ -54,10 +54,11 @@ impl Call<'_> {
     /// Like [`Call::snapshot`], in `format` or the node's default. If the disk is too full to build
     /// Quorate's format, the client gets etcd's format, which restores the same data.
     pub(crate) async fn snapshot_as(self, format: Option<Format>) -> Result<Download, Status> {
-        let _room = self.enter(Request::Snapshot).await?;
+        let _entered = self.enter(Request::Snapshot).await?;
         let service = &self.client.service;
-        let turn = Arc::clone(&service.snapshots).try_acquire_owned();
-        let _turn = turn.or(Err(errors::TOO_MANY_REQUESTS))?;
+        let permit = Arc::clone(&service.snapshots).try_acquire_owned();
+        let _permit = permit.or(Err(errors::TOO_MANY_REQUESTS))?;
+
         if service.member().leader != 0 || self.terms.needs_leader {
             service.handle.read_barrier().await?;
         } else {
@@ -66,67 +67,82 @@ impl Call<'_> {
             );
         }
         let reader = self.client.reader(Request::Snapshot)?;
-        let began_ns = service.clock.monotonic_ns();
+
+        let started_ns = service.clock.monotonic_ns();
         let source = match format.unwrap_or(service.config.snapshot_format) {
-            Format::Etcd => export(service, reader)?,
-            Format::Quorate => match self.native(&reader).await {
+            Format::Etcd => start_export(service, reader)?,
+            Format::Quorate => match self.native_archive(&reader).await {
                 Err(_) if service.handle.volume().is_short() => {
                     tracing::warn!("the volume is full, so this snapshot has etcd's format");
-                    export(service, reader)?
+                    start_export(service, reader)?
                 }
                 archive => Source::Native(Box::new(archive?), None),
             },
         };
+
         Ok(Download {
             source,
-            began_ns,
-            _turn,
+            started_ns,
+            _permit,
         })
     }
 
-    async fn native(self, reader: &Reader) -> Result<Archive, Status> {
+    /// Waits until the applied state is durable, and returns it in Quorate's format.
+    async fn native_archive(self, reader: &Reader) -> Result<Archive, Status> {
         let service = &self.client.service;
         let backup = reader.backup();
+
         let durable = async {
             while !backup.is_ready() {
                 service.clock.timer(DURABLE_INTERVAL).await;
             }
         };
+        // On a full volume, give up early, because the caller can fall back to etcd's format.
         let timeout = match service.handle.volume().is_short() {
             true => FULL_DISK_TIMEOUT,
             false => DURABLE_TIMEOUT,
         };
         let durable = within(&*service.clock, timeout, durable).await;
         durable.ok_or(errors::TIMEOUT)?;
+
         self.client.offload(move || Ok(backup.take()?)).await
     }
 }
 
 /// Starts a thread that writes etcd's format, and that ends when the receiver is dropped.
-fn export(service: &Arc<Service>, reader: Arc<Reader>) -> Result<Source, Status> {
+fn start_export(service: &Arc<Service>, reader: Arc<Reader>) -> Result<Source, Status> {
     let (pieces, received) = mpsc::channel(1);
     let (done, outcome) = tokio::sync::oneshot::channel();
     let service = Arc::clone(service);
+
     let work = move || {
         let export = reader.export();
         let log = reader.log();
-        let mut began_ns = service.clock.monotonic_ns();
+        let mut started_ns = service.clock.monotonic_ns();
         let result = write_etcd(&export, &mut |piece, remaining_bytes| {
-            let took = Duration::from_nanos(service.clock.monotonic_ns() - began_ns);
+            // Pause in proportion to the work for this chunk, so that writes are not delayed.
+            let took = Duration::from_nanos(service.clock.monotonic_ns() - started_ns);
             sleep(service.handle.rest_after(took.min(WORK_MAX), PIECE_BYTES));
-            if !service.reader().is_ok_and(|it| it.log().is_same(&log)) {
+
+            if !service
+                .reader()
+                .is_ok_and(|current| current.log().is_same(&log))
+            {
                 return Err(io::Error::other("the member has replaced its state").into());
             }
+
+            // The clock restarts after the send, because waiting for the client is not work.
             let sent = wait_for(
                 &mut pin!(pieces.send((piece, remaining_bytes))),
                 STALL_TIMEOUT,
             );
-            began_ns = service.clock.monotonic_ns();
+            started_ns = service.clock.monotonic_ns();
             let stalled = || io::Error::other("the client has read nothing for a minute").into();
             sent.and_then(Result::ok).ok_or_else(stalled)
         });
         drop(done.send(result));
     };
+
     spawn("snapshot-export", work).map_err(|error| failed(&error))?;
     Ok(Source::Etcd(received, outcome, 0))
 }
@@ -144,16 +160,19 @@ impl Download {
     pub async fn next(mut self, client: &Client) -> Result<Option<(Bytes, Self)>, Status> {
         let service = &client.service;
         let clock = &client.service.clock;
+
         let piece;
         (piece, self.source) = match self.source {
             Source::Native(mut archive, last) => {
+                // Pause in proportion to the previous chunk's work, so that writes are not delayed.
                 if let Some((last_ns, bytes)) = last {
                     let took = Duration::from_nanos(clock.monotonic_ns() - last_ns);
-                    let rest = service.handle.rest_after(took.min(WORK_MAX), bytes);
-                    if !rest.is_zero() {
-                        clock.timer(rest).await;
+                    let pause = service.handle.rest_after(took.min(WORK_MAX), bytes);
+                    if !pause.is_zero() {
+                        clock.timer(pause).await;
                     }
                 }
+
                 let now_ns = clock.monotonic_ns();
                 let read = move || {
                     let piece = archive.next_piece().map_err(kv::Error::from)?;
@@ -164,6 +183,7 @@ impl Download {
             }
             Source::Etcd(mut pieces, mut outcome, _) => {
                 let (piece, remaining_bytes) = pieces.recv().await.unzip();
+                // The channel also closes if the export fails, which must not look like the end.
                 if piece.is_none() {
                     let result = (&mut outcome).await.or(Err(errors::STOPPED))?;
                     result.map_err(|error| failed(&error))?;
@@ -172,8 +192,9 @@ impl Download {
                 (piece, Source::Etcd(pieces, outcome, remaining_bytes))
             }
         };
+
         if piece.is_none() {
-            let took_s = clock.seconds_since(self.began_ns);
+            let took_s = clock.seconds_since(self.started_ns);
             service.metrics.server.snapshot_duration.observe(took_s);
         }
         Ok(piece.map(|piece| (piece, self)))

@@ -82,6 +82,7 @@ impl Service {
         let Some(shortage) = self.shortage_for(cost_bytes) else {
             return Ok(());
         };
+
         let alarm = Alarm {
             kind: AlarmKind::NoSpace,
             member: self.member().member_id,
@@ -97,6 +98,8 @@ impl Service {
             }))
             .await;
         }
+
+        // The status reports the shortage until a write of this size would fit.
         self.refused_bytes.fetch_min(cost_bytes, Ordering::Relaxed);
         Err(errors::NO_SPACE)
     }
@@ -129,12 +132,12 @@ impl Service {
     /// would fit. A full volume counts even if the other members have space for the writes.
     pub(super) fn shortage(&self) -> Option<Shortage> {
         let refused_bytes = self.refused_bytes.load(Ordering::Relaxed);
-        let smallest = if refused_bytes == u64::MAX {
+        let smallest_bytes = if refused_bytes == u64::MAX {
             1
         } else {
             refused_bytes
         };
-        let shortage = self.shortage_for(smallest);
+        let shortage = self.shortage_for(smallest_bytes);
         if shortage.is_none() {
             self.refused_bytes.store(u64::MAX, Ordering::Relaxed);
         }
@@ -161,6 +164,8 @@ impl Service {
         })
     }
 
+    /// Returns the first resource that is too scarce for a write of `cost_bytes`: the disks, the
+    /// memory, or the quota. A write without cost always fits.
     pub(super) fn shortage_for(&self, cost_bytes: u64) -> Option<Shortage> {
         if cost_bytes == 0 {
             return None;
@@ -168,6 +173,7 @@ impl Service {
         if self.handle.lacks_space() {
             return self.disk_shortage().or(Some(Shortage::OtherDisks));
         }
+
         self.memory_shortage().or_else(|| {
             let quota_bytes = self.settings.quota_backend_bytes()?;
             let sizes = self.handle.reader_for_status()?.sizes();
@@ -189,15 +195,20 @@ impl Service {
         })
     }
 
+    /// Returns a shortage if the state fills the smallest member's memory, or if this process is
+    /// close to its own limit.
     fn memory_shortage(&self) -> Option<Shortage> {
         let state = self.handle.reader_for_status()?.memory();
         let limit = self.memory_limit();
+
         // Discount keys deleted at the compacted revision, as freeing them needs another write.
         let spared_bytes = match state.is_compacted {
             true => state.spared_bytes,
             false => state.spared_bytes.min(limit.state_bytes / SLACK_PARTS),
         };
         let is_full = state.bytes.saturating_sub(spared_bytes) >= limit.state_bytes;
+
+        // This runs for nearly every write, so the flag is written only when it changes.
         if self.was_memory_full.load(Ordering::Relaxed) != is_full
             && self.was_memory_full.swap(is_full, Ordering::Relaxed) != is_full
         {
@@ -206,6 +217,7 @@ impl Service {
                 false => tracing::info!("there is enough memory again: writes are accepted"),
             }
         }
+
         if !is_full && self.pressure() == Pressure::Critical {
             return Some(Shortage::Process {
                 resident_bytes: self.resident_bytes(),
@@ -233,8 +245,8 @@ impl Service {
         let member = self.member();
         let own = self.own_limits();
         let (member_id, memory_bytes, state_bytes) = match member.resources.smallest {
-            Some((id, it)) if it.state_bytes < own.state_bytes => {
-                (id, it.memory_bytes, it.state_bytes)
+            Some((id, limits)) if limits.state_bytes < own.state_bytes => {
+                (id, limits.memory_bytes, limits.state_bytes)
             }
             _ => (member.member_id, own.memory_bytes, own.state_bytes),
         };

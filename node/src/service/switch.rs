@@ -29,7 +29,9 @@ impl Service {
     }
 
     pub(super) fn update_switch_metric(&self) {
-        let is_seeding = self.switcher().is_some_and(|it| it.is_seeding());
+        let is_seeding = self
+            .switcher()
+            .is_some_and(|switcher| switcher.is_seeding());
         let stage = match is_seeding {
             true => Some("Seeding".to_owned()),
             false => self.switch_record().as_deref().map(stage_name),
@@ -54,12 +56,13 @@ impl Service {
         let Some(reader) = self.handle.reader_for_status() else {
             return Room::default();
         };
+
         let percent = |used: u64, limit: u64| used.saturating_mul(100) / limit.max(1);
         let quota_bytes = self.settings.quota_backend_bytes().unwrap_or(u64::MAX);
-        let of_quota = percent(reader.sizes().in_use, quota_bytes);
-        let of_memory = percent(reader.memory().bytes, self.memory_limit().state_bytes);
+        let quota_percent = percent(reader.sizes().in_use, quota_bytes);
+        let memory_percent = percent(reader.memory().bytes, self.memory_limit().state_bytes);
         Room {
-            used_percent: of_quota.max(of_memory),
+            used_percent: quota_percent.max(memory_percent),
             shortage: self.shortage_for(1).map(|shortage| shortage.to_string()),
         }
     }

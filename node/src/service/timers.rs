@@ -96,10 +96,15 @@ impl Timers {
                 let finite = histogram.get_bucket().iter();
                 let finite = finite.map(|bucket| (bucket.upper_bound(), bucket.cumulative_count()));
                 let all = finite.chain([(f64::INFINITY, histogram.get_sample_count())]);
-                let so_far = sum.iter().map(|it| it.1).chain(std::iter::repeat(0));
+
+                // The sum is empty before the first histogram, so it is padded with zeros.
+                let so_far = sum
+                    .iter()
+                    .map(|(_, count)| *count)
+                    .chain(std::iter::repeat(0));
                 *sum = Vec::from_iter(
                     all.zip(so_far)
-                        .map(|(bucket, more)| (bucket.0, bucket.1 + more)),
+                        .map(|((bound, count), more)| (bound, count + more)),
                 );
             }
         }
@@ -111,7 +116,7 @@ impl Timers {
         self.slow.lock().iter().cloned().collect()
     }
 
-    fn keep(&self, request: SlowRequest) {
+    fn record_slow(&self, request: SlowRequest) {
         let mut slow = self.slow.lock();
         slow.truncate(SLOW_REQUESTS_MAX - 1);
         slow.push_front(request);
@@ -159,34 +164,39 @@ impl<'a> Stopwatch<'a> {
     }
 
     /// Records the request's latency and outcome, and logs it if it was slow.
-    pub(super) fn stop<T>(mut self, kind: Timed, answer: &Result<T, Status>) {
+    pub(super) fn stop<T>(mut self, kind: Timed, result: &Result<T, Status>) {
         self.enter(self.phase);
         let service = &self.client.service;
         let timers = &self.client.service.timers;
+
         let seconds = self.phases_ns.iter().sum::<u64>() as f64 / 1e9;
-        timers.requests[kind as usize].observe(answer.is_ok(), seconds);
+        timers.requests[kind as usize].observe(result.is_ok(), seconds);
         if kind == Timed::Range {
-            timers.ranges.observe(answer.is_ok(), seconds);
+            timers.ranges.observe(result.is_ok(), seconds);
         }
+
         if seconds * 1000.0 <= service.config.slow_request_ms as f64 {
             return;
         }
         let kind = NAMES[kind as usize];
         let caller = &self.client.caller;
-        timers.keep(SlowRequest {
+        timers.record_slow(SlowRequest {
             unix_ms: service.unix_ms(),
             kind,
             // Copy the key, because a slice would keep the whole request in memory.
             key: Bytes::copy_from_slice(&self.key[..self.key.len().min(SLOW_KEY_BYTES_MAX)]),
             caller: caller.clone(),
-            error: answer.as_ref().err().cloned(),
+            error: result.as_ref().err().cloned(),
             phases_ns: self.phases_ns,
         });
+
+        // Only the request that starts a new quiet period logs a warning.
         let now_ms = service.now_ms();
-        let pause = |until_ms| (until_ms <= now_ms).then_some(now_ms + WARNING_INTERVAL_MS);
+        let start_quiet_period =
+            |until_ms| (until_ms <= now_ms).then_some(now_ms + WARNING_INTERVAL_MS);
         let quiet = &timers.quiet_until_ms;
         if quiet
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, pause)
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, start_quiet_period)
             .is_ok()
         {
             // Tools for etcd search the log for the prefix `request stats`.

@@ -70,23 +70,29 @@ impl WriteWindow {
 
     /// Records that a write was applied. Returns the new size, once per round trip.
     fn applied(&mut self, write: Proposed, has_waiters: bool, now_ns: u64) -> Option<usize> {
+        // A write that was proposed before the last sample shows an earlier size of the window.
         if write.at_ns < self.sampled_ns {
             return None;
         }
         self.sampled_ns = now_ns;
+
+        // The base latency follows the writes that had little load, and any that was faster.
         let latency_ns = now_ns.saturating_sub(write.at_ns);
         let is_unloaded = !has_waiters && write.in_flight_bytes <= self.bytes_min / 2;
         if is_unloaded || self.size() == self.bytes_min || latency_ns < self.base_ns {
             self.base_ns = self.base_ns.midpoint(latency_ns);
         }
+
         let is_slow = latency_ns > self.base_ns / 2 * 3 + DELAY_NS;
         let bytes = match (is_slow, has_waiters) {
+            // A probe round used the smallest window, so it does not show the effect of this size.
             _ if self.size() < self.bytes => self.bytes,
             (true, _) => self.bytes / 4 * 3,
             (false, true) => self.bytes / 8 * 9,
             (false, false) => self.bytes,
         };
         self.bytes = bytes.clamp(self.bytes_min, self.bytes_max);
+
         self.rounds += 1;
         Some(self.size())
     }
@@ -94,7 +100,7 @@ impl WriteWindow {
 
 /// Returns the part of the window that `op` takes. Unapplied writes are not in the state's memory
 /// usage, so the window also bounds how much they can add to it.
-fn amount(op: &Op, limits: &Limits) -> usize {
+fn window_bytes(op: &Op, limits: &Limits) -> usize {
     let bounds_bytes = match op {
         Op::DeleteRange(delete) => quota::bounds_bytes(delete),
         Op::Txn(txn) => quota::txn_bounds_bytes(txn),
@@ -110,7 +116,11 @@ impl Client {
     /// Waits until `op` may be proposed.
     pub(super) async fn enter_window(&self, op: &Op) -> Result<(Held, Proposed), Status> {
         let service = &self.service;
-        let held = self.shares.writes.wait(amount(op, service.limits())).await;
+        let held = self
+            .shares
+            .writes
+            .wait(window_bytes(op, service.limits()))
+            .await;
         let proposed = Proposed {
             at_ns: service.clock.monotonic_ns(),
             in_flight_bytes: service.admission.writes.held(),

@@ -300,15 +300,18 @@ impl Held {
         if self.grow_unless_queued(amount) {
             return Some(self);
         }
+
         let queued = async move {
             let budget = Arc::clone(&self.share.budget);
             let cost = amount.min(u32::MAX as usize) as u64;
             let mut granted = pin!(budget.enqueue(self, amount, cost));
+
+            // Keep the place in the queue until a whole timeout passes without progress.
             loop {
                 let before = budget.progress.load(Ordering::Relaxed);
                 let held = within(&*budget.clock, ROOM_TIMEOUT, granted.as_mut()).await;
-                let has_moved = budget.progress.load(Ordering::Relaxed) != before;
-                if held.is_some() || !has_moved {
+                let has_progressed = budget.progress.load(Ordering::Relaxed) != before;
+                if held.is_some() || !has_progressed {
                     return held;
                 }
             }
@@ -329,11 +332,14 @@ impl Held {
     fn grow_in_turn(&mut self, amount: usize) -> Result<(), Blocks> {
         let counted = self.share.budget.capped(amount);
         let becomes_oversized = counted < amount && !self.is_oversized;
+        // Only one oversized reservation may exist at a time.
         if becomes_oversized && self.share.budget.has_oversized.load(Ordering::SeqCst) {
             return Err(Blocks::SizeClass);
         }
+
         let account = self.share.party.account();
         self.grow_if(&account, counted, |usage| usage.allows_in_turn(counted))?;
+
         if becomes_oversized {
             self.is_oversized = true;
             self.share
@@ -344,6 +350,8 @@ impl Held {
         Ok(())
     }
 
+    /// Reserves `amount` from the shared pool if `allows` accepts the usage, or else from the
+    /// connection's allowance. The error tells who must wait behind this reservation.
     fn grow_if(
         &mut self,
         account: &Arc<Account>,
@@ -352,10 +360,13 @@ impl Held {
     ) -> Result<(), Blocks> {
         let share = &self.share;
         let usage = share.usage(account);
+
+        // Other threads reserve concurrently, so check and add to the total in one atomic update.
         let grown = |all| allows(Usage { all, ..usage }).then(|| all + amount);
         let pooled = &share.budget.pooled;
-        let taken = pooled.fetch_update(Ordering::SeqCst, Ordering::SeqCst, grown);
-        if taken.is_ok() {
+        let pooled_update = pooled.fetch_update(Ordering::SeqCst, Ordering::SeqCst, grown);
+
+        if pooled_update.is_ok() {
             self.add_pooled(account, amount);
         } else if share.is_within_allowance(usage, amount) {
             share.budget.allowed.fetch_add(amount, Ordering::Relaxed);
@@ -372,8 +383,8 @@ impl Held {
     fn add_pooled(&mut self, account: &Arc<Account>, amount: usize) {
         let resource = self.share.budget.resource;
         let mut charged = amount;
-        let is_same = |earlier| Arc::ptr_eq(earlier, account);
-        if !self.account.as_ref().is_some_and(is_same)
+        let is_same_account = |earlier| Arc::ptr_eq(earlier, account);
+        if !self.account.as_ref().is_some_and(is_same_account)
             && let Some(earlier) = self.account.replace(Arc::clone(account))
         {
             earlier
@@ -381,6 +392,7 @@ impl Held {
                 .fetch_sub(self.pooled, Ordering::SeqCst);
             charged += self.pooled;
         }
+
         account.held(resource).fetch_add(charged, Ordering::SeqCst);
         self.share.held.fetch_add(amount, Ordering::SeqCst);
         self.pooled += amount;
@@ -390,10 +402,13 @@ impl Held {
         self.pooled + self.allowed as usize
     }
 
+    /// Releases `amount`, and grants the waiting reservations that then fit.
     pub(crate) fn shrink(&mut self, amount: usize) {
         if amount == 0 {
             return;
         }
+
+        // Release the pooled part first, because only that helps other connections.
         let budget = &self.share.budget;
         let pooled = amount.min(self.pooled);
         let allowed = amount - pooled;
@@ -409,10 +424,12 @@ impl Held {
             self.allowed -= allowed as u32;
             budget.allowed.fetch_sub(allowed, Ordering::Relaxed);
         }
+
         // An oversized reservation counts less than it uses, so it shrinks only when it fits.
         if std::mem::take(&mut self.is_oversized) {
             budget.has_oversized.store(false, Ordering::SeqCst);
         }
+
         budget.waiting.serve();
     }
 

@@ -115,17 +115,21 @@ impl Accounts {
         self.last_number.fetch_add(1, Ordering::Relaxed) + 1
     }
 
+    /// Returns the account of a client, and creates it if necessary.
     fn open(&self, name: ClientName) -> Arc<Account> {
         let mut table = self.table.lock();
         if let Some(account) = table.by_name.get(&name).and_then(Weak::upgrade) {
             return account;
         }
+
+        // Remove closed accounts only when the table has doubled, so that most calls skip the scan.
         if table.by_name.len() > 2 * table.kept {
             table
                 .by_name
                 .retain(|_, account| account.strong_count() > 0);
             table.kept = table.by_name.len();
         }
+
         let account = Arc::new(Account {
             name: name.clone(),
             number: self.next_number(),

@@ -102,17 +102,22 @@ impl<T> Flow<T> {
         let Some((&key, rest)) = path.split_first() else {
             return edit(&mut self.items);
         };
+
+        // The edit can change the child's place in the order, so take it out first.
         let siblings = self.children.len() as u64;
         let child = self.children.entry(key).or_insert(Self::new(self.now));
         if let Some(next) = child.next_cost() {
             self.order.remove(&(child.served + next, key));
         }
+
         let result = child.change(rest, cost, edit);
         if cost > 0 {
             self.now += cost.div_ceil(siblings);
             // A flow that was passed over must not save up turns.
             child.served = (child.served + cost).max(self.now);
         }
+
+        // Put the child back at its new place, or forget it if it is empty.
         match child.next_cost() {
             Some(next) => drop(self.order.insert((child.served + next, key))),
             None => drop(self.children.remove(&key)),
@@ -127,9 +132,11 @@ impl<T> Flow<T> {
         path: &mut [u64; 3],
         serve: &mut impl FnMut(&mut T) -> Result<(), Blocks>,
     ) -> Result<u64, Blocks> {
+        // A size class offers only its oldest item.
         if let Some((cost, item)) = self.items.values_mut().next() {
             return serve(item).map(|()| *cost);
         }
+
         for (_, key) in &self.order {
             path[depth] = *key;
             let child = self
@@ -137,10 +144,13 @@ impl<T> Flow<T> {
                 .get_mut(key)
                 .expect("only children are ordered");
             match child.find(depth + 1, path, serve) {
+                // `Blocks` is ordered by depth. If at most this child is blocked, try the next.
                 Err(blocks) if blocks as usize > depth => {}
                 found => return found,
             }
         }
+
+        // Every child is blocked. Report the narrowest block, so that the parent tries its others.
         Err(Blocks::SizeClass)
     }
 }

@@ -42,12 +42,17 @@ impl Usage {
         self.allows_with(amount, slack)
     }
 
+    /// Returns whether `amount` fits into the budget, and into the shares of the connection and of
+    /// its client. `slack` enlarges the shares, but never the budget.
     fn allows_with(self, amount: usize, slack: usize) -> bool {
         let Some(free) = self.limit.checked_sub(self.all + amount) else {
             return false;
         };
+
         let share = free.saturating_add(slack);
         let multiple = if self.is_keyspace { 1 } else { USER_MULTIPLE };
+
+        // A client that holds nothing may use all that is free, such as the last thread.
         let is_first = self.client == 0 && self.connection == 0;
         is_first
             || self.connection + amount <= share

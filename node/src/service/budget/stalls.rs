@@ -43,6 +43,7 @@ impl Stalls {
         if !state.has_delay(EVICTED_AFTER_NS, now_ns) {
             return false;
         }
+
         let oldest = state.waiting.pop_first();
         drop(state);
         oldest.into_iter().for_each(|(_, waker)| waker.wake());
@@ -83,6 +84,7 @@ impl Transfer {
     /// Registers the transfer as waiting for its client. Returns `Ready` once it is evicted.
     pub(crate) fn poll_evicted(&mut self, task: &Context<'_>) -> Poll<()> {
         let budget = &self.share.budget;
+        // A registered transfer has been evicted if its entry is missing.
         if let Some(key) = self.key {
             return match budget.stalls.0.lock().waiting.get_mut(&key) {
                 Some(waker) => {
@@ -92,8 +94,10 @@ impl Transfer {
                 None => Poll::Ready(()),
             };
         }
+
         // Only a connection that holds memory is worth evicting.
         if self.share.is_held() {
+            // Backdate the stall by the delay that earlier waits have left.
             let since_ns = budget.clock.monotonic_ns().saturating_sub(self.delay_ns);
             let mut state = budget.stalls.0.lock();
             state.last_number += 1;
@@ -118,6 +122,7 @@ impl Transfer {
             budget.stalls.0.lock().waiting.remove(&key);
             self.delay_ns = budget.clock.monotonic_ns().saturating_sub(key.0);
         }
+
         let credit_ns = bytes as u64 * (1_000_000_000 / PACE_BYTES_PER_S as u64);
         self.delay_ns = self.delay_ns.saturating_sub(credit_ns);
     }

@@ -47,8 +47,8 @@ impl Waiting {
     }
 
     pub(super) fn claimed_from(&self, account: &Account) -> usize {
-        let from = self.claimed_from.load(Ordering::Relaxed);
-        let applies = from == 0 || from == account.number;
+        let account_number = self.claimed_from.load(Ordering::Relaxed);
+        let applies = account_number == 0 || account_number == account.number;
         usize::from(applies) * self.claimed.load(Ordering::Relaxed)
     }
 
@@ -59,19 +59,23 @@ impl Waiting {
         }
     }
 
+    /// Changes the queue, and then grants the waiting reservations that fit.
     fn serve_after<T>(&self, change: impl FnOnce(&mut FairQueue<Waiter>) -> T) -> T {
         let mut queue = self.queue.lock();
         self.is_busy.store(true, Ordering::SeqCst);
         let changed = change(&mut queue);
+
         let mut granted = Vec::new();
         let mut claim = None;
         while let Some(waiter) = queue.pop(|waiter| waiter.try_grant(&mut claim)) {
             granted.push(waiter);
         }
-        let (claimed, from) = claim.unwrap_or_default();
+
+        let (claimed, account_number) = claim.unwrap_or_default();
         self.claimed.store(claimed, Ordering::Relaxed);
-        self.claimed_from.store(from, Ordering::Relaxed);
+        self.claimed_from.store(account_number, Ordering::Relaxed);
         self.is_busy.store(!queue.is_empty(), Ordering::SeqCst);
+
         // A reservation that finds no receiver is released, which needs the lock.
         drop(queue);
         for Waiter { held, reply, .. } in granted {
@@ -82,10 +86,15 @@ impl Waiting {
 }
 
 impl Waiter {
+    /// Grants this reservation if it fits. If it does not, and it blocks its client or all clients,
+    /// `claim` receives the amount that must stay free and the account to which that applies.
     fn try_grant(&mut self, claim: &mut Option<(usize, u64)>) -> Result<(), Blocks> {
         let Err(blocks) = self.held.grow_in_turn(self.amount) else {
             return Ok(());
         };
+
+        // A connection may hold only as much as stays free. The amount is therefore needed twice:
+        // once to reserve it, and once to stay free along with what the connection already holds.
         let share = &self.held.share;
         let needed = share.held() + 2 * share.budget.capped(self.amount);
         match blocks {
@@ -98,12 +107,12 @@ impl Waiter {
 }
 
 /// Removes a waiter from the queue if its request is dropped.
-struct Place<'a> {
+struct QueueGuard<'a> {
     waiting: &'a Waiting,
     ticket: Option<Ticket>,
 }
 
-impl Drop for Place<'_> {
+impl Drop for QueueGuard<'_> {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket {
             drop(self.waiting.serve_after(|queue| queue.remove(ticket)));
@@ -124,10 +133,12 @@ impl Budget {
         };
         let waiting = &self.waiting;
         let ticket = waiting.serve_after(|queue| queue.push(client, connection, cost, waiter));
-        let mut place = Place {
+        let mut guard = QueueGuard {
             waiting,
             ticket: Some(ticket),
         };
+
+        // Wait for the grant. If transfers can hold this resource, evict those that have stalled.
         let mut pause = RELEASE_INTERVAL;
         let mut evicted = 0;
         let held = loop {
@@ -151,7 +162,8 @@ impl Budget {
                 EVICTION_INTERVAL
             };
         };
-        place.ticket = None;
+
+        guard.ticket = None;
         held.expect("a waiter stays in the queue until it is granted")
     }
 }

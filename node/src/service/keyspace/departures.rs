@@ -22,18 +22,21 @@ pub(super) struct Connections(Mutex<Vec<Weak<CancellationToken>>>);
 
 impl Connections {
     pub(super) fn add(&self, client: &Client) {
-        let mut all = self.0.lock();
-        if all.len() == all.capacity() {
-            all.retain(|it| it.strong_count() > 0);
-            let open = all.len();
-            all.reserve(open);
+        let mut tokens = self.0.lock();
+        // Forget closed connections only when the list is full. Leaving as many free places as
+        // there are open ones keeps the average cost of a call constant.
+        if tokens.len() == tokens.capacity() {
+            tokens.retain(|token| token.strong_count() > 0);
+            let open = tokens.len();
+            tokens.reserve(open);
         }
-        all.push(Arc::downgrade(&client.dismissal));
+        tokens.push(Arc::downgrade(&client.dismissal));
     }
 
     pub(super) fn dismiss(&self) {
-        let all = std::mem::take(&mut *self.0.lock());
-        all.iter()
+        let tokens = std::mem::take(&mut *self.0.lock());
+        tokens
+            .iter()
             .filter_map(Weak::upgrade)
             .for_each(|token| token.cancel());
     }
@@ -56,11 +59,14 @@ impl Client {
         else {
             return;
         };
+
         let table = reader.keyspaces();
         self.scope(table.of_client(&credentials.user).cloned());
+
+        // If the keyspace has moved already, close the connection now.
         if table
             .tombstone(&credentials.user)
-            .is_some_and(|it| it.moved.is_some())
+            .is_some_and(|tombstone| tombstone.moved.is_some())
         {
             self.dismissal.cancel();
         }
@@ -80,18 +86,27 @@ impl Tenancy {
         &self,
         table: &'a Keyspaces,
     ) -> Result<Option<&'a Arc<Keyspace>>, Status> {
-        if let Some(tombstone) = table.tombstone(&self.user).filter(|it| it.moved.is_some()) {
+        if let Some(tombstone) = table
+            .tombstone(&self.user)
+            .filter(|tombstone| tombstone.moved.is_some())
+        {
             return Err(tombstone.rejection().into());
         }
+
+        // The user must still have the same keyspace, or still have none.
         let (before, now) = match (&self.keyspace, table.of_client(&self.user)) {
             (None, None) if !table.confines(&self.user) => return Ok(None),
             (Some(before), Some(now)) if before.id == now.id => (before, now),
             _ => return Err(errors::KEYSPACE_CHANGED),
         };
+
+        // That keyspace must still serve the same key ranges in this cluster.
         now.check_serving().map_err(|error| Status::from(&error))?;
-        let is_same =
+        let owns_same_ranges =
             Arc::ptr_eq(&now.routing, &before.routing) || now.routing.owned == before.routing.owned;
-        is_same.then_some(Some(now)).ok_or(errors::KEYSPACE_CHANGED)
+        owns_same_ranges
+            .then_some(Some(now))
+            .ok_or(errors::KEYSPACE_CHANGED)
     }
 }
 
@@ -101,45 +116,53 @@ impl Service {
         if self.follows_departures.swap(true, Ordering::Relaxed) {
             return;
         }
+
         let weak = Arc::downgrade(self);
         let follow = move || {
+            // The weak pointer keeps the table's address from being reused by a later table.
             let mut checked = Weak::new();
             loop {
                 sleep(INTERVAL);
                 let Some(service) = weak.upgrade() else {
                     return;
                 };
-                if let Some(table) = service.handle.reader().map(|it| it.keyspaces()) {
+                if let Some(table) = service.handle.reader().map(|reader| reader.keyspaces()) {
                     service.end_departed(&table, checked.as_ptr() != Arc::as_ptr(&table));
                     checked = Arc::downgrade(&table);
                 }
             }
         };
+
+        // If the thread cannot start, the next call tries again.
         if spawn("keyspaces", follow).is_err() {
             self.follows_departures.store(false, Ordering::Relaxed);
         }
     }
 
-    fn end_departed(&self, table: &Keyspaces, is_new: bool) {
+    /// Ends the watch streams that `table` no longer allows, and closes the connections of removed
+    /// and moved keyspaces. `is_new_table` is whether the table has changed since the last call.
+    fn end_departed(&self, table: &Keyspaces, is_new_table: bool) {
         self.with_hub(|hub| {
             // Skip a stream that was admitted under a newer keyspace table than `table`.
             let check = |stream: &Tenancy| {
                 let is_later = stream
                     .keyspace
                     .as_ref()
-                    .is_some_and(|it| table.is_older_than(it));
+                    .is_some_and(|keyspace| table.is_older_than(keyspace));
                 (!is_later).then(|| stream.check(table).map(drop))
             };
-            hub.check_keyspaces(is_new, check);
+            hub.check_keyspaces(is_new_table, check);
         });
+
         let mut tenants = self.tenants.lock();
-        if is_new {
+        if is_new_table {
             self.forget_removed(&mut tenants, table);
         }
+
         let moved = table
             .moving()
-            .filter(|it| matches!(it.stage, Stage::Moved { .. }));
-        for tenant in moved.filter_map(|it| tenants.get(&it.name)) {
+            .filter(|keyspace| matches!(keyspace.stage, Stage::Moved { .. }));
+        for tenant in moved.filter_map(|keyspace| tenants.get(&keyspace.name)) {
             tenant.connections.dismiss();
         }
     }

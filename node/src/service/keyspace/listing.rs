@@ -38,10 +38,12 @@ impl Call<'_> {
     pub async fn keyspaces(self, name: Option<&str>) -> Result<Listing, Status> {
         let _room = self.enter(Request::KeyspaceListing).await?;
         let reader = self.client.fresh_reader(Request::KeyspaceListing).await?;
+
         let name = name.map(str::to_owned);
         let service = Arc::clone(&self.client.service);
         let measure = move || loop {
             let listing = service.list(&reader, name.as_deref());
+
             // A move needs a frozen keyspace's exact usage, so measure again if it was unfrozen.
             let table = reader.keyspaces();
             let has_thawed = |Listed { keyspace, .. }: &Listed| {
@@ -58,6 +60,7 @@ impl Call<'_> {
 }
 
 impl Service {
+    /// Measures the keyspace with this name, or all keyspaces, and adds the cluster's state.
     fn list(&self, reader: &Reader, name: Option<&str>) -> Listing {
         let table = reader.keyspaces();
         let members = reader.members();
@@ -66,14 +69,17 @@ impl Service {
             None => table.all().map(measured).collect(),
             Some(name) => table.get(name).map(measured).into_iter().collect(),
         };
+
+        // A request for one keyspace gets its tombstones only if the keyspace does not exist.
         let lists_tombstones = name.is_none() || keyspaces.is_empty();
         let tombstones = table.tombstones().take_while(|_| lists_tombstones);
         let tombstones = tombstones
             .filter(|(_, tombstone)| name.is_none_or(|name| name == &*tombstone.keyspace))
             .map(|(client, tombstone)| (Arc::clone(client), tombstone.clone()));
+
         let filling = table
             .moving()
-            .filter(|it| matches!(it.stage, Stage::Filling { .. }));
+            .filter(|keyspace| matches!(keyspace.stage, Stage::Filling { .. }));
         Listing {
             keyspaces,
             tombstones: tombstones.collect(),
@@ -81,14 +87,17 @@ impl Service {
             cluster_id: members.cluster.id,
             feature_level: members.feature_level,
             revision: reader.revision(),
-            inbound_moves: filling.map(|it| it.arrived_by).collect(),
+            inbound_moves: filling.map(|keyspace| keyspace.arrived_by).collect(),
         }
     }
 
+    /// Returns a keyspace's usage and share, and why it would reject a small write.
     fn measure(&self, reader: &Reader, keyspace: &Arc<Keyspace>) -> Listed {
         let usage = reader.usage(keyspace);
         let share = self.share(reader, keyspace);
         let quota_bytes = keyspace.settings.limits.quota_bytes;
+
+        // Causes in the cluster come first, because raising the keyspace's quota cannot fix them.
         let full_reason = if let Some(shortage) = self.shortage_for(SMALL_WRITE_BYTES) {
             Some(
                 shortage
@@ -108,6 +117,7 @@ impl Service {
                        share: compact the cluster, enlarge it, or move a keyspace";
             (!share.allows(SMALL_WRITE_BYTES)).then(|| why.to_owned())
         };
+
         Listed {
             keyspace: Arc::clone(keyspace),
             usage,

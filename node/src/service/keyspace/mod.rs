@@ -59,6 +59,7 @@ impl Call<'_> {
     ) -> Result<Arc<Keyspace>, Status> {
         let _room = self.enter(Request::KeyspaceManagement).await?;
         op.validate().map_err(kv::Error::from)?;
+
         // Check the feature level: an older member cannot decode the command, and would stop.
         let reader = self
             .client
@@ -67,22 +68,24 @@ impl Call<'_> {
         let level = reader.members().feature_level;
         op.check_level(level).map_err(kv::Error::from)?;
         check()?;
+
         let keyspace = match propose(self.client, Op::Keyspace(op.clone())).await?.1 {
             Response::Keyspace(keyspace) => keyspace,
             other => return Err(mismatch(&other)),
         };
-        if let Some(done) = described(&op) {
+
+        if let Some(summary) = log_message(&op) {
             let name = &*keyspace.name;
             let by = &self.client.caller;
             let settings = &keyspace.settings;
-            tracing::info!(keyspace = name, %by, ?settings, "{done}");
+            tracing::info!(keyspace = name, %by, ?settings, "{summary}");
         }
         Ok(keyspace)
     }
 }
 
 /// Returns the log message for a keyspace change, or `None` for compactions and imported pages.
-fn described(op: &KeyspaceOp) -> Option<&'static str> {
+fn log_message(op: &KeyspaceOp) -> Option<&'static str> {
     Some(match op {
         KeyspaceOp::Set { .. } => "saved a keyspace",
         KeyspaceOp::Remove { .. } => "removed a keyspace",

@@ -22,6 +22,7 @@ impl Call<'_> {
         let keyspace = reader.keyspaces().get(name).cloned();
         let keyspace =
             keyspace.ok_or_else(|| Status::from(&KeyspaceError::NotFound(name.into())))?;
+
         let read = move || match read(&reader, &keyspace) {
             Err(kv::Error::Compacted { .. } | kv::Error::FutureRevision { .. }) => Ok(None),
             other => Ok(Some(other?)),
@@ -53,6 +54,7 @@ impl Call<'_> {
 }
 
 impl Service {
+    /// Rejects the start of a move to this cluster if the cluster compacts by revision.
     fn check_compaction_mode(&self, step: &MoveStep) -> Result<(), Status> {
         let is_start = matches!(
             step,
@@ -72,12 +74,14 @@ impl Service {
         if bytes == 0 {
             return Ok(());
         }
+
         let reader = self.reader()?;
         let table = reader.keyspaces();
         let stored_bytes = table
             .get(name)
             .map_or(0, |keyspace| reader.footprint(keyspace).stored_bytes);
         let missing_bytes = missing_bytes(self.free_bytes(&reader), stored_bytes, bytes);
+
         let cause = if missing_bytes > 0 {
             format!(
                 "it lacks {missing_bytes} bytes to store {bytes} more and leave room for the other tenants"
@@ -87,6 +91,7 @@ impl Service {
         } else {
             return Ok(());
         };
+
         let remedy = match step {
             MoveStep::Restore(_) => {
                 "enlarge it, or free space without compacting the revision that you restore"

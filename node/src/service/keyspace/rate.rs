@@ -27,7 +27,7 @@ impl Bucket {
 
     /// Returns how many nanoseconds remain until the bucket is no longer overdrawn.
     pub(super) fn wait_ns(&mut self, per_second: u64, now_ns: u64) -> u64 {
-        self.follow(per_second);
+        self.set_rate(per_second);
         self.full_at_ns
             .saturating_sub(now_ns + SECOND_NS + self.duration_ns(self.extra))
     }
@@ -49,7 +49,7 @@ impl Bucket {
 
     /// Consumes `amount` tokens for work that is already done, even if that overdraws the bucket.
     pub(super) fn charge(&mut self, amount: u64, per_second: u64, now_ns: u64) {
-        self.follow(per_second);
+        self.set_rate(per_second);
         let full_at_ns = self
             .full_at_ns
             .max(now_ns)
@@ -58,7 +58,7 @@ impl Bucket {
     }
 
     /// A new rate starts with a full bucket, so that raising a limit takes effect immediately.
-    fn follow(&mut self, per_second: u64) {
+    fn set_rate(&mut self, per_second: u64) {
         if per_second != self.per_second {
             self.per_second = per_second;
             self.full_at_ns = 0;

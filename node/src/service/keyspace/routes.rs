@@ -13,19 +13,21 @@ pub(in crate::service) fn rejection(keyspace: &Keyspace, ranges: &[Interval]) ->
     let Some(table) = keyspace.routing.table.as_ref() else {
         return errors::KEYSPACE_REROUTING;
     };
-    let is_owner = |partition: &&Partition| ranges.iter().any(|it| partition.overlaps(it));
+
+    let is_owner = |partition: &&Partition| ranges.iter().any(|range| partition.overlaps(range));
     let message = match &Vec::from_iter(table.partitions.iter().filter(is_owner))[..] {
         [only] if only.name != table.own => format!(
             "quorate: this key belongs to partition {}; connect to {}",
             only.name,
             only.endpoints.join(",")
         ),
+        // The table names no other partition to which the client could connect.
         [] | [_] => return errors::KEYSPACE_REROUTING,
         owners => format!(
             "{} {}; a transaction, range or watch must stay in one partition, so send one request \
              to each",
             errors::SPANS_PARTITIONS,
-            Vec::from_iter(owners.iter().map(|it| &*it.name)).join(", ")
+            Vec::from_iter(owners.iter().map(|partition| &*partition.name)).join(", ")
         ),
     };
     Status::new(Code::FailedPrecondition, message)
@@ -64,6 +66,7 @@ impl super::Scope {
         let Some(keyspace) = self.keyspace() else {
             return Ok(());
         };
+
         let mut stored = range.clone();
         stored.add_prefix(keyspace);
         match keyspace.routing.owns(&stored) {

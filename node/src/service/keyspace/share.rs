@@ -42,8 +42,10 @@ impl Service {
         // A disk that does not report its size has a total of 0.
         let on_volume = (space.total_bytes > 0)
             .then(|| space.free_bytes.saturating_sub(volume.reserve_bytes()));
+
         let quota_bytes = self.settings.quota_backend_bytes();
         let in_quota = quota_bytes.map(|quota| quota.saturating_sub(reader.sizes().in_use));
+
         let limits = on_volume.into_iter().chain(in_quota);
         limits.min().unwrap_or(u64::MAX)
     }
@@ -68,6 +70,7 @@ impl Service {
         let memory = reader.memory();
         let used_memory = memory.bytes.saturating_sub(memory.spared_bytes);
         let free_memory = self.memory_limit().state_bytes.saturating_sub(used_memory);
+
         Share {
             used: reader.footprint(keyspace),
             allowed: Footprint {

@@ -108,21 +108,23 @@ impl Tenant {
         amount: u64,
         per_second: u64,
     ) -> Result<(), Status> {
-        let turn = bucket
+        let wait_ns = bucket
             .lock()
             .take(amount, per_second, self.clock.monotonic_ns());
-        if turn == Some(0) {
+        if wait_ns == Some(0) {
             return Ok(());
         }
+
         self.throttled_total.inc();
         self.note_limit("rate");
+
         let _waiting = self
             .waiting
             .try_acquire()
             .map_err(|_| errors::keyspace_throttled())?;
-        let wait = Duration::from_nanos(turn.unwrap_or(WAIT_NS_MAX));
+        let wait = Duration::from_nanos(wait_ns.unwrap_or(WAIT_NS_MAX));
         self.clock.timer(wait).await;
-        turn.map(drop).ok_or_else(errors::keyspace_throttled)
+        wait_ns.map(drop).ok_or_else(errors::keyspace_throttled)
     }
 
     fn reject_as_full(&self) -> Status {
@@ -147,10 +149,13 @@ impl Client {
         let Some(keyspace) = keyspace else {
             return Scope(None);
         };
+
+        // The connection caches its first tenant, which spares later requests the shared lock.
         let tenant = match self.tenant.get() {
             Some(tenant) if tenant.id == keyspace.id => Arc::clone(tenant),
             _ => self.service.tenant(&keyspace),
         };
+
         if self.is_metered && self.tenant.set(Arc::clone(&tenant)).is_ok() {
             tenant.connections.add(self);
             self.service.follow_departures();
@@ -181,7 +186,7 @@ impl Scope {
 
     pub(in crate::service) fn has_request_rate(&self) -> bool {
         self.keyspace()
-            .is_some_and(|it| it.settings.limits.requests_per_second > 0)
+            .is_some_and(|keyspace| keyspace.settings.limits.requests_per_second > 0)
     }
 
     /// Applies the request rate to a response of about this size, before it is built. Concurrent
@@ -205,10 +210,12 @@ impl Scope {
         if self.0.is_none() {
             return service.check_shares(cost.puts).map(|()| None);
         }
+
         let bytes = cost.quota_bytes + cost.bounds_bytes;
         let Some((keyspace, tenant)) = self.0.as_ref().filter(|_| bytes > 0) else {
             return Ok(None);
         };
+
         let admit = async {
             let mut pending = service.reserve_space(keyspace, tenant, cost)?;
             if pending.is_none() {
@@ -217,6 +224,7 @@ impl Scope {
                 pending = service.reserve_space(keyspace, tenant, cost)?;
             }
             let pending = pending.ok_or_else(|| tenant.reject_as_full())?;
+
             self.pace_write(bytes).await?;
             Ok(Some(pending))
         };
@@ -241,6 +249,8 @@ impl Scope {
         let Some((keyspace, tenant)) = &self.0 else {
             return;
         };
+
+        // Wait in short steps, because the limit can change and a notice can arrive at any time.
         let remaining_ns = || {
             let per_second = watch_rate(service, keyspace);
             let now_ns = tenant.clock.monotonic_ns();
@@ -278,12 +288,14 @@ impl Scope {
         let Some((keyspace, tenant)) = &self.0 else {
             return Ok(None);
         };
+
         let cost = Cost {
             quota_bytes: bytes,
             ..Cost::default()
         };
         let pending = service.reserve_space(keyspace, tenant, cost)?;
         let pending = pending.ok_or_else(|| tenant.reject_as_full())?;
+
         let per_second = keyspace.settings.limits.write_bytes_per_second;
         let now_ns = tenant.clock.monotonic_ns();
         tenant.written.lock().charge(bytes, per_second, now_ns);
@@ -333,8 +345,11 @@ impl Service {
         if puts.sum(|put| is_stored_key(put).into()) == 0 {
             return Ok(());
         }
+
         let reader = self.reader()?;
         let table = reader.keyspaces();
+
+        // Check each keyspace once, with the cost of all the puts to it.
         let checked = RefCell::new(BTreeSet::new());
         let is_rejected = |put: &Put| {
             let keyspace = table.of_key(&put.key);
@@ -346,6 +361,7 @@ impl Service {
                 !self.is_within_share(&reader, keyspace, bytes)
             })
         };
+
         match puts.sum(|put| is_rejected(put).into()) {
             0 => Ok(()),
             _ => Err(errors::keyspace_full()),
@@ -360,13 +376,20 @@ impl Service {
         cost: Cost<'_>,
     ) -> Result<Option<Pending>, Status> {
         let reader = self.reader()?;
+
+        // Count the write before checking it, so that concurrent writes see each other's cost.
+        // If it is rejected, dropping `pending` subtracts it again.
         let bytes = cost.quota_bytes;
         let added_bytes = bytes + tenant.pending_bytes.fetch_add(bytes, Ordering::Relaxed);
         let pending = Pending(Arc::clone(tenant), bytes);
+
+        // Use the current limits, which may have changed since the request arrived.
         let table = reader.keyspaces();
         let Some(keyspace) = table.current(keyspace) else {
             return Ok(Some(pending));
         };
+
+        // A write may exceed the quota by the size of the values that it replaces.
         let quota_bytes = keyspace.settings.limits.quota_bytes;
         let is_within_quota = quota_bytes == 0 || bytes == 0 || {
             let usage = reader.usage(keyspace);
@@ -375,24 +398,30 @@ impl Service {
                 && (cost.leases == 0
                     || (usage.leases + cost.leases) * QUOTA_BYTES_PER_LEASE <= quota_bytes)
         };
+
+        // A delete with short keys always passes, so that a full keyspace can free space.
         let is_within_share = bytes == 0 && cost.bounds_bytes <= FREE_BOUNDS_BYTES
             || self.is_within_share(&reader, keyspace, added_bytes + cost.bounds_bytes);
         Ok((is_within_quota && is_within_share).then_some(pending))
     }
 
+    /// Returns a keyspace's tenant, and creates it if necessary.
     fn tenant(&self, keyspace: &Keyspace) -> Arc<Tenant> {
         let mut tenants = self.tenants.lock();
+        // A request for a removed keyspace must not replace the tenant of its successor.
         if let Some(tenant) = tenants
             .get(&keyspace.name)
-            .filter(|it| it.id >= keyspace.id)
+            .filter(|tenant| tenant.id >= keyspace.id)
         {
             return Arc::clone(tenant);
         }
+
         if let Some(table) = self.handle.reader().map(|reader| reader.keyspaces())
             && tenants.len() > 2 * table.all().len()
         {
             self.forget_removed(&mut tenants, &table);
         }
+
         let metrics = &self.metrics.server;
         let label = [&*keyspace.name];
         let tenant = Arc::new(Tenant {
@@ -409,12 +438,15 @@ impl Service {
             throttled_total: metrics.keyspace_throttled.with_label_values(&label),
             limited: Mutex::default(),
         });
+
+        // An earlier tenant of this name belongs to a removed keyspace, so close its connections.
         if let Some(earlier) = tenants.insert(Arc::clone(&keyspace.name), Arc::clone(&tenant)) {
             earlier.connections.dismiss();
         }
         tenant
     }
 
+    /// Drops the tenants and counters of removed keyspaces, and closes their connections.
     pub(super) fn forget_removed(
         &self,
         tenants: &mut BTreeMap<Arc<str>, Arc<Tenant>>,
@@ -425,6 +457,7 @@ impl Service {
             tenants.extract_if(.., |name, tenant| table.has_removed(name, tenant.id))
         {
             tenant.connections.dismiss();
+
             let counters = [
                 &metrics.keyspace_requests,
                 &metrics.keyspace_throttled,
@@ -453,6 +486,8 @@ impl Service {
         let table = reader.keyspaces();
         self.forget_removed(&mut self.tenants.lock(), &table);
         let watchers = self.hub.lock().watchers_by_keyspace();
+
+        // Resetting a gauge removes all its series, including those of removed keyspaces.
         let gauges = [
             &metrics.keyspace_bytes,
             &metrics.keyspace_keys,
@@ -463,9 +498,11 @@ impl Service {
             &metrics.keyspace_share_bytes,
         ];
         gauges.iter().for_each(|gauge| gauge.reset());
+
         for keyspace in table.all() {
             // Creating the tenant exports the keyspace's counters with the value 0.
             self.tenant(keyspace);
+
             let usage = reader.usage(keyspace);
             let watchers = watchers.get(&keyspace.id).copied().unwrap_or(0);
             let quota_bytes = keyspace.settings.limits.quota_bytes;

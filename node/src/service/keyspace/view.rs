@@ -43,7 +43,7 @@ impl Scope {
     pub(in crate::service) fn as_of(&self, executed: Option<&Arc<Keyspace>>) -> Self {
         let mut scope = self.clone();
         if let Some((keyspace, _)) = &mut scope.0
-            && let Some(current) = executed.filter(|it| it.name == keyspace.name)
+            && let Some(current) = executed.filter(|current| current.name == keyspace.name)
         {
             *keyspace = Arc::clone(current);
         }
@@ -61,7 +61,7 @@ impl Scope {
     /// Strips the keyspace's prefix from a response chunk, without charging the rate limit again.
     pub(in crate::service) fn strip<T: Outbound>(&self, mut piece: T) -> Result<T, Status> {
         self.keyspace()
-            .map(|it| piece.remove_prefix(it))
+            .map(|keyspace| piece.remove_prefix(keyspace))
             .transpose()?;
         Ok(piece)
     }
@@ -91,6 +91,7 @@ impl Inbound for Interval {
         // Only a watch may start at the empty key, which means the smallest key, `\0`.
         let mut start = self.start().clone().max(Bytes::from_static(&[0]));
         start.add_prefix(keyspace);
+
         *self = match (&*self, self.end()) {
             (Self::Key(_), _) => Self::Key(start),
             (_, Some(mut end)) => {
@@ -184,13 +185,17 @@ impl Outbound for KeyValue {
 
 impl<T: Outbound> Outbound for Option<T> {
     fn remove_prefix(&mut self, keyspace: &Keyspace) -> Result<u64, Status> {
-        self.iter_mut().map(|it| it.remove_prefix(keyspace)).sum()
+        self.iter_mut()
+            .map(|item| item.remove_prefix(keyspace))
+            .sum()
     }
 }
 
 impl<T: Outbound> Outbound for Vec<T> {
     fn remove_prefix(&mut self, keyspace: &Keyspace) -> Result<u64, Status> {
-        self.iter_mut().map(|it| it.remove_prefix(keyspace)).sum()
+        self.iter_mut()
+            .map(|item| item.remove_prefix(keyspace))
+            .sum()
     }
 }
 

@@ -77,6 +77,7 @@ impl Client {
             Request::Txn(txn) => first_key_and_size(txn),
             _ => (&[][..], 0),
         };
+
         let activity = read_or_write(request.may_change_something());
         Some(
             self.service
@@ -125,24 +126,27 @@ impl Client {
         let keyspace = self.charged_keyspace();
         let keyspace = keyspace.as_deref();
         let source = self.load_source_in(keyspace);
-        let mut last: (&[u8], &[u8]) = (&[], &[]);
+
+        let mut last_key_and_prefix: (&[u8], &[u8]) = (&[], &[]);
         let events = responses
             .iter()
             .flat_map(WatchResponse::events)
             .map(|shared| {
                 let key = &shared.event.kv.key[..];
                 // In a fan-out, many events in a row have the same key.
-                if key != last.0 {
-                    last = (key, prefix_of(client_key(keyspace, key)));
+                if key != last_key_and_prefix.0 {
+                    last_key_and_prefix = (key, prefix_of(client_key(keyspace, key)));
                 }
-                (last.1, shared.event.bytes())
+                (last_key_and_prefix.1, shared.event.bytes())
             });
+
+        // Each charge locks the tables, so consecutive events with one prefix share a charge.
         let mut events = events.peekable();
         while let Some((prefix, mut bytes)) = events.next() {
             let mut count = 1;
-            while let Some((_, more)) = events.next_if(|(next, _)| *next == prefix) {
+            while let Some((_, more_bytes)) = events.next_if(|(next, _)| *next == prefix) {
                 count += 1;
-                bytes += more;
+                bytes += more_bytes;
             }
             let charge = Charge::new(Activity::Event, count, bytes as u64);
             self.service.add_load(&source, prefix, charge);
@@ -178,7 +182,9 @@ impl Client {
 
     pub(super) fn load_source_in(&self, keyspace: Option<&Keyspace>) -> Source {
         let owner = match (&self.credentials, &self.caller.identity) {
-            (Some(credentials), _) => Owner::user(&credentials.user, keyspace.map(|it| it.id)),
+            (Some(credentials), _) => {
+                Owner::user(&credentials.user, keyspace.map(|keyspace| keyspace.id))
+            }
             (None, Identity::Certificate(name) | Identity::User(name)) => Owner::labeled(name),
             (None, Identity::Node) => Owner::labeled("(node)"),
             (None, Identity::Anonymous) => Owner::labeled(""),
@@ -210,6 +216,7 @@ fn start_and_size(interval: &Interval) -> (&[u8], usize) {
     }
 }
 
+/// Returns a transaction's first key, and the size of the keys and values in all its parts.
 fn first_key_and_size(txn: &Txn) -> (&[u8], usize) {
     let compares = txn.compare.iter().map(|compare| {
         let (key, bytes) = start_and_size(&compare.interval);
@@ -225,6 +232,7 @@ fn first_key_and_size(txn: &Txn) -> (&[u8], usize) {
         TxnOp::Txn(nested) => first_key_and_size(nested),
         TxnOp::Empty => (&[][..], 0),
     });
+
     let all = compares.chain(ops);
     all.reduce(|(key, sum), (_, bytes)| (key, sum + bytes))
         .unwrap_or_default()

@@ -65,6 +65,7 @@ impl Load {
         let client_hash = source.hash();
         let prefix_hash = mix(owner.hash, prefix);
         let name = (!prefix.is_empty()).then(|| Name::new(prefix));
+
         let Tables {
             clients,
             users,

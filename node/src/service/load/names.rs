@@ -92,6 +92,7 @@ pub(super) fn mix(seed: u64, bytes: &[u8]) -> u64 {
         let product = u128::from(hash ^ word) * 0x9e37_79b9_7f4a_7c15;
         (product >> 64) as u64 ^ product as u64
     };
+
     let (words, rest) = bytes.as_chunks::<8>();
     let last = rest
         .iter()

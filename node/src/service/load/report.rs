@@ -47,6 +47,7 @@ impl Call<'_> {
             .owner;
         let is_visible = |owner: &Owner| granted.is_root || *owner == caller;
 
+        // Reserve the response's memory first, because the tables cannot be locked during a wait.
         let load = &client.service.load;
         let _reserved = reserve(client, (load.count_rows(is_visible) * ROW_BYTES) as u64).await?;
         let tables = load.tables.lock();
@@ -64,6 +65,7 @@ impl Call<'_> {
             // The user may have lost a permission, or may have the name of a deleted user.
             prefixes.retain(|row| overlaps(&granted.reads, row.key.as_bytes()));
         }
+
         let keyspaces = reader.keyspaces();
         let names: BTreeMap<_, _> = keyspaces
             .all()

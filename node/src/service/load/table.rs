@@ -54,9 +54,11 @@ impl<K: Copy + Eq> Table<K> {
 
     /// Adds a charge to the row of `owner` and `key`, whose hash is `hash`.
     pub fn add(&mut self, hash: u64, owner: &Owner, key: &K, charge: Charge, now_ns: u64) -> Slot {
-        let index = (((hash >> 32) * self.sets.len() as u64) >> 32) as usize;
-        let set = &mut self.sets[index];
+        // Scale the upper half of the hash to the number of sets.
+        let set_index = (((hash >> 32) * self.sets.len() as u64) >> 32) as usize;
+        let set = &mut self.sets[set_index];
         set.decay(now_ns / HALF_LIFE_NS);
+
         let mut rows = set.hashes.iter().zip(&set.rows);
         let found = rows.position(|(row_hash, row)| {
             *row_hash == hash && row.key == *key && row.owner == *owner
@@ -70,10 +72,11 @@ impl<K: Copy + Eq> Table<K> {
             };
             set.insert(hash, row)
         });
+
         set.scores[at] = set.scores[at].saturating_add(charge.work);
         set.rows[at].counters.add(charge);
         Slot {
-            position: (index * ROWS_PER_SET + at) as u16,
+            position: (set_index * ROWS_PER_SET + at) as u16,
             short_id: set.rows[at].id as u16,
         }
     }
@@ -81,6 +84,7 @@ impl<K: Copy + Eq> Table<K> {
     pub fn add_time(&mut self, slot: Slot, activity: Activity, time_us: u64) {
         let position = usize::from(slot.position);
         let row = &mut self.sets[position / ROWS_PER_SET].rows[position % ROWS_PER_SET];
+        // Another row may have replaced this one while the request ran.
         if row.id as u16 == slot.short_id {
             row.counters.add_time(activity, time_us);
         }
@@ -117,6 +121,8 @@ impl<K> Set<K> {
                 .unwrap_or(0);
             self.rows[at] = row;
         }
+
+        // The score stays, so that the new row inherits it.
         self.hashes[at] = hash;
         at
     }

@@ -50,9 +50,11 @@ pub(in crate::service) struct Ledger {
 impl Ledger {
     /// Records a charge if it fits into a reserve of `units`. The caller must then settle it.
     pub(super) fn admit(&mut self, charge: Charge, units: u64, pruned: Revision) -> bool {
+        // Compaction has freed the space of the updates up to `pruned`.
         while let Some((_, freed)) = self.written.pop_front_if(|it| it.0 <= pruned) {
             self.release(freed);
         }
+
         let sixteenths = match charge.purpose {
             Purpose::Compaction => 1,
             Purpose::SystemLease => 5,
@@ -61,13 +63,16 @@ impl Ledger {
         };
         let used = &mut self.pools[charge.purpose as usize];
         let free = (units * sixteenths / 16).saturating_sub(*used);
+
+        // The more that its three accounts hold on average, the earlier an update is rejected.
         let held = charge
             .accounts
             .iter()
-            .filter_map(|it| self.accounts.get(it));
+            .filter_map(|account| self.accounts.get(account));
         if held.sum::<u64>() / 3 + charge.units > free {
             return false;
         }
+
         *used += charge.units;
         for account in charge.accounts {
             *self.accounts.entry(account).or_default() += charge.units;

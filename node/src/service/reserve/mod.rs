@@ -63,39 +63,45 @@ impl Service {
         txn: &Txn,
         rejection: Status,
     ) -> Result<Option<Box<Reservation<'_>>>, Status> {
-        let may_qualify = rejection.message == errors::NO_SPACE.message
+        let may_qualify = rejection == errors::NO_SPACE
             && !self.handle.lacks_space()
             && GuardedUpdate::of_txn(txn, FeatureLevel::LATEST).is_some();
         if !may_qualify {
             return Err(rejection);
         }
+
         // A member that lags would use outdated sizes, and one without a quorum would spend its
         // reserve on updates that are never applied.
         self.handle.read_barrier().await?;
         let reader = self.reader()?;
+
         let mut stored = txn.clone();
         scope.inbound(&mut stored);
         let Some(update) = GuardedUpdate::of_txn(&stored, reader.members().feature_level) else {
             return Err(rejection);
         };
+
         let keyspaces = reader.keyspaces();
         let keyspace = keyspaces.of_key(&update.put.key).map(|it| &**it);
         if !self.is_within_margins(&reader, keyspace, update) {
             return Err(rejection);
         }
-        let cost_bytes = quota::put_cost(update.put);
+
         // The quota of a keyspace does not count its history.
+        let cost_bytes = quota::put_cost(update.put);
         let has_space = self.shortage_for(cost_bytes).is_none()
             && keyspace.is_none_or(|keyspace| self.is_within_share(&reader, keyspace, cost_bytes));
         if has_space {
             return Ok(None);
         }
+
         let charge = Charge::new(update, keyspace.map(|it| it.id));
         let units = self.reserve_units();
         let pruned = reader.pruned_revision();
         if !self.reserve.lock().admit(charge, units, pruned) {
             return Err(rejection);
         }
+
         Ok(Some(Box::new(Reservation {
             service: self,
             charge,

@@ -46,9 +46,12 @@ impl Service {
             return Verdict::UNKNOWN;
         }
 
-        let leaders = self.report_of(status.leader).and_then(|it| it.verdict);
-        match leaders {
+        let leader_verdict = self
+            .report_of(status.leader)
+            .and_then(|report| report.verdict);
+        match leader_verdict {
             Some(verdict) => verdict,
+            // A follower cannot judge its peers, but it can tell that there is no quorum.
             None if status.role == Role::Leader || status.serving == Serving::NoQuorum => {
                 judge(&self.view(status))
             }
@@ -63,6 +66,7 @@ impl Service {
         self.handle.set_health_reporter(Arc::new(reporter));
     }
 
+    /// Builds the report for a ping. It also records the ping's time, and samples the commit wait.
     fn report_for_peers(&self) -> Report {
         let status = self.member();
         let leads = status.role == Role::Leader;
@@ -115,6 +119,7 @@ impl Service {
         REPORT_ELECTIONS * self.config.election_ms
     }
 
+    /// Collects the facts from which [`judge`] decides.
     fn view(&self, status: &MemberStatus) -> View {
         let alarms = self.alarms();
         let has_alarm = |kind| alarms.iter().any(|alarm| alarm.kind == kind);
@@ -131,7 +136,12 @@ impl Service {
             has_space_alarm: has_alarm(AlarmKind::NoSpace),
             has_diverged_source: self.has_diverged_source(),
             backup: self.backup(),
-            members: Vec::from_iter(status.members.iter().map(|it| self.seen(status, it))),
+            members: Vec::from_iter(
+                status
+                    .members
+                    .iter()
+                    .map(|member| self.seen(status, member)),
+            ),
         }
     }
 

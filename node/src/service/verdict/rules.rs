@@ -61,13 +61,14 @@ pub fn judge(view: &View) -> Verdict {
     let is_at_risk = !faults.is_empty() || matches!(backup, Backup::Failing | Backup::OffOnLeader);
     let state = state(view, is_at_risk);
 
-    let counts = |member: &&Seen| {
+    // A voter with a fault counts as already failed, unless only its data is damaged.
+    let counts_for_quorum = |member: &&Seen| {
         faults
             .get(&member.id)
-            .is_none_or(|it| it.counts_for_quorum())
+            .is_none_or(|fault| fault.counts_for_quorum())
     };
-    let spare = voters(view)
-        .filter(counts)
+    let spare_voters = voters(view)
+        .filter(counts_for_quorum)
         .count()
         .saturating_sub(quorum(view));
     let has_quorum = matches!(
@@ -77,7 +78,7 @@ pub fn judge(view: &View) -> Verdict {
 
     Verdict {
         state,
-        failures_tolerated: has_quorum.then_some(spare as u64),
+        failures_tolerated: has_quorum.then_some(spare_voters as u64),
         faults: Vec::from_iter(faults),
         backup,
     }
@@ -91,7 +92,7 @@ fn state(view: &View, is_at_risk: bool) -> State {
     let reports = view
         .members
         .iter()
-        .filter(|it| it.is_voter)
+        .filter(|member| member.is_voter)
         .filter_map(Seen::report);
     let serving = Vec::from_iter(reports.filter(|report| report.serves()));
     let shortage = serving.iter().find_map(|report| report.shortage);
@@ -118,6 +119,7 @@ fn state(view: &View, is_at_risk: bool) -> State {
     }
 }
 
+/// Returns a member's fault, apart from [`Fault::Partitioned`]. The first matching rule wins.
 fn fault(view: &View, member: &Seen) -> Option<Fault> {
     let report = match &member.contact {
         Contact::Lost => return Some(Fault::Unreachable),
@@ -146,12 +148,15 @@ fn fault(view: &View, member: &Seen) -> Option<Fault> {
 /// Returns followers without which all the others hear each other, the worst connected first. The
 /// cluster needs the links between its followers only once it has lost its leader.
 fn partitioned(view: &View) -> Vec<u64> {
-    let counts =
-        |it: &&Seen| it.id != view.id && fault(view, it).is_none_or(Fault::counts_for_quorum);
-    let followers = voters(view).filter(counts);
-    let mut hears =
-        BTreeMap::from_iter(followers.filter_map(|it| Some((it.id, &it.report()?.hears))));
+    let is_working_follower = |member: &&Seen| {
+        member.id != view.id && fault(view, member).is_none_or(Fault::counts_for_quorum)
+    };
+    let followers = voters(view).filter(is_working_follower);
+    let mut hears = BTreeMap::from_iter(
+        followers.filter_map(|member| Some((member.id, &member.report()?.hears))),
+    );
 
+    // Remove the follower with the most broken links, until no link is broken.
     let mut partitioned = Vec::new();
     loop {
         let broken_links = |id: &u64| {

@@ -28,6 +28,7 @@ impl Verdict {
         sentences.join(" ")
     }
 
+    /// Returns the summary's first part, which describes the cluster's state.
     fn headline(&self, status: &MemberStatus) -> String {
         let leader = name_of(status, status.leader);
         let text = match self.state {

@@ -51,16 +51,20 @@ impl Dispatcher {
         }
     }
 
+    /// Dispatches revisions until the member stops serving, or no stream is left.
     pub fn run(mut self) {
         loop {
-            let serves = self.follow_state();
-            let has_more = serves.is_ok() && self.dispatch_batch();
+            let serving = self.follow_state();
+            let has_more = serving.is_ok() && self.dispatch_batch();
             if let Some((_, cursor)) = &mut self.source {
                 self.held.deliver_due(&self.service, cursor);
             }
-            if !self.finish_batch(&serves) {
+
+            if !self.finish_batch(&serving) {
                 return;
             }
+
+            // Sleep until the member applies a revision, held events are due, or the next tick.
             if !has_more {
                 let wait_us = self.held.wait_us(&self.service).unwrap_or(TICK_MS * 1000);
                 let mut applied = pin!(self.service.handle.applied().notified());
@@ -78,11 +82,19 @@ impl Dispatcher {
         if member.member_id != self.member_id {
             return Err(errors::STOPPED);
         }
-        let is_served =
-            |ours: &Arc<Reader>| reader.as_ref().is_some_and(|it| Arc::ptr_eq(it, ours));
-        if let Some((_, cursor)) = self.source.take_if(|(ours, _)| !is_served(ours)) {
+
+        // If the state was replaced, flush the held events first. Only the old cursor pins their
+        // previous values.
+        let is_current = |followed: &Arc<Reader>| {
+            reader
+                .as_ref()
+                .is_some_and(|current| Arc::ptr_eq(current, followed))
+        };
+        if let Some((_, cursor)) = self.source.take_if(|(followed, _)| !is_current(followed)) {
             self.held.flush(&self.service, &cursor);
         }
+
+        // Continue in the new state where the old one ended.
         if let (None, Some(reader)) = (&self.source, reader) {
             match reader.cursor(Revision(self.delivered.0 + 1)) {
                 Ok(cursor) => self.source = Some((reader, cursor)),
@@ -108,6 +120,7 @@ impl Dispatcher {
         let Some((reader, cursor)) = &mut self.source else {
             return false;
         };
+
         let mut outcome = Ok(true);
         for _ in 0..BATCH_REVISIONS {
             outcome = dispatch_next(&self.service, cursor, &mut self.held);
@@ -116,6 +129,7 @@ impl Dispatcher {
             }
             self.delivered = cursor.revision();
         }
+
         if outcome.is_err() {
             self.held.flush(&self.service, cursor);
             let reader = Arc::clone(reader);
@@ -125,12 +139,13 @@ impl Dispatcher {
     }
 
     /// Reports progress and wakes the streams. Returns whether this thread is still needed.
-    fn finish_batch(&mut self, serves: &Result<(), Status>) -> bool {
+    fn finish_batch(&mut self, serving: &Result<(), Status>) -> bool {
         let service = &self.service;
         let now_ms = self.service.now_ms();
         let is_tick = now_ms >= self.ticked_ms + TICK_MS;
+
         service.with_hub(|hub| {
-            if let Err(error) = serves {
+            if let Err(error) = serving {
                 hub.fail(error);
                 hub.position = None;
             } else if self.held.is_empty() {
@@ -145,6 +160,8 @@ impl Dispatcher {
                     }
                 }
             }
+
+            // Without a position this thread exits, and the next stream starts a new one.
             service.handle.set_watched(hub.position.is_some());
             hub.position.is_some()
         })
@@ -163,18 +180,18 @@ struct Collected {
 
 impl Collected {
     fn read(cursor: &Cursor, bytes_max: usize) -> Result<Self, kv::Error> {
-        let mut all = Self {
+        let mut collected = Self {
             bytes_max,
             ..Self::default()
         };
         cursor.writes(|write| match write {
-            Write::Key(event) => all.add(event),
-            Write::Range(range) if range.keys > DELETED_KEYS_MAX || all.is_full() => {
-                all.omit(&range.interval)
+            Write::Key(event) => collected.add(event),
+            Write::Range(range) if range.keys > DELETED_KEYS_MAX || collected.is_full() => {
+                collected.omit(&range.interval)
             }
-            Write::Range(range) => cursor.expand(&range, &ALL_KEYS, |event| all.add(event)),
+            Write::Range(range) => cursor.expand(&range, &ALL_KEYS, |event| collected.add(event)),
         })?;
-        Ok(all)
+        Ok(collected)
     }
 
     fn is_full(&self) -> bool {
@@ -190,6 +207,7 @@ impl Collected {
         }
     }
 
+    /// Widens `omitted` to cover `interval`, and therefore also the keys between the two.
     fn omit(&mut self, interval: &Interval) {
         let before = self.omitted.as_ref().unwrap_or(interval);
         let start = before.start().min(interval.start()).clone();
@@ -212,14 +230,18 @@ fn dispatch_next(
     if !cursor.advance(Revision(i64::MAX)) {
         return Ok(false);
     }
+
     let bytes_max = REVISION_BYTES_MAX.min(service.config.whole_bytes_max);
     let revision = cursor.revision();
     let mut collected = Collected::read(cursor, bytes_max)?;
+
+    // This loop runs at most twice, because the second pass has no events left to match.
     let matches = loop {
         if collected.omitted.is_some() {
             // Deliver the held events of earlier revisions before the watchers start to replay.
             held.flush(service, cursor);
         }
+
         // Lock once for both calls, so that no watcher catches up in between and misses events.
         let mut hub = service.hub.lock();
         if let Some(omitted) = &collected.omitted {
@@ -229,13 +251,17 @@ fn dispatch_next(
             break matches;
         }
         drop(hub);
+
+        // There are too many matches. Omit all events, so that their watchers replay them.
         for event in take(&mut collected.events) {
             collected.omit(&Interval::Key(event.kv.key));
         }
     };
+
     let mut variants = Variants::new(&collected.events);
     for found in matches {
         match variants.list(cursor, &found, bytes_max) {
+            // A group's revisions stay in order, so this one also waits for an earlier cold one.
             Some(list) if held.is_cold(found.group) || variants.is_cold(&found) => {
                 held.await_previous(service, cursor, &found, &list, bytes_max);
             }
@@ -278,6 +304,7 @@ impl<'a> Variants<'a> {
     fn list(&mut self, cursor: &Cursor, found: &Match, bytes_max: usize) -> Option<EventList> {
         self.shared.resize_with(self.events.len(), Default::default);
         let mut list = Vec::with_capacity(found.events.len());
+
         for &at in &found.events {
             let variant = &mut self.shared[at][usize::from(found.prev_kv)];
             if variant.is_none() {

@@ -61,12 +61,13 @@ impl Groups {
             self.interests.add(&watch.interval, self.last_number);
             self.last_number
         });
-        let new = || Group {
+
+        let new_group = || Group {
             watch: watch.clone(),
             size: 0,
             live: BTreeSet::new(),
         };
-        self.groups.entry(number).or_insert_with(new).size += 1;
+        self.groups.entry(number).or_insert_with(new_group).size += 1;
         number
     }
 
@@ -77,6 +78,7 @@ impl Groups {
             .expect("a group outlives its watchers");
         group.live.remove(&watcher);
         group.size -= 1;
+
         if group.size == 0 {
             self.numbers.remove(&kind(&group.watch));
             self.interests.remove(&group.watch.interval, number);
@@ -100,7 +102,7 @@ impl Groups {
     pub fn live(&self, number: u64) -> Vec<u64> {
         let group = self.groups.get(&number);
         group
-            .map(|it| Vec::from_iter(it.live.iter().copied()))
+            .map(|group| Vec::from_iter(group.live.iter().copied()))
             .unwrap_or_default()
     }
 
@@ -120,16 +122,21 @@ impl Groups {
             for number in self.interests.candidates(&event.kv.key) {
                 let Group { watch, live, .. } = &self.groups[&number];
                 if !live.is_empty() && watch.wants(event) {
-                    let new = || Match {
+                    let new_match = || Match {
                         group: number,
                         prev_kv: watch.prev_kv,
                         watchers: live.len(),
                         events: Vec::new(),
                     };
-                    matches.entry(number).or_insert_with(new).events.push(at);
+                    matches
+                        .entry(number)
+                        .or_insert_with(new_match)
+                        .events
+                        .push(at);
                     count += 1;
                 }
             }
+
             if count > MATCHES_MAX {
                 return None;
             }

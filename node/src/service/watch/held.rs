@@ -27,14 +27,14 @@ pub struct HeldEvents {
     collected: BTreeMap<u64, Vec<Arc<SharedEvent>>>,
     collected_bytes: usize,
     /// The size of the largest group in `collected`.
-    crowd: usize,
-    due_us: u64,
+    largest_group: usize,
+    collected_due_us: u64,
     /// The revisions of each group, from the first one that lacks a previous value. They follow
     /// the group's collected events.
     cold: BTreeMap<u64, VecDeque<ColdRevision>>,
     /// The bytes that were added since `cold` was last empty, and the time of that.
     cold_bytes: usize,
-    warm_us: u64,
+    cold_since_us: u64,
 }
 
 struct ColdRevision {
@@ -57,7 +57,7 @@ impl HeldEvents {
 
     /// Returns the time until [`Self::deliver_due`] must be called, if any event waits.
     pub fn wait_us(&self, service: &Service) -> Option<u64> {
-        let pause_us = self.due_us.saturating_sub(now_us(service));
+        let pause_us = self.collected_due_us.saturating_sub(now_us(service));
         let pause_us = (!self.collected.is_empty()).then_some(pause_us);
         let poll_us = (!self.cold.is_empty()).then_some(POLL_US);
         pause_us.into_iter().chain(poll_us).min()
@@ -76,7 +76,7 @@ impl HeldEvents {
         let events = self.collected.entry(group).or_default();
         events.extend_from_slice(&list.events);
         self.collected_bytes += list.bytes;
-        self.crowd = self.crowd.max(watchers);
+        self.largest_group = self.largest_group.max(watchers);
     }
 
     /// Keeps a revision's events until they and all earlier ones have their previous values.
@@ -90,10 +90,10 @@ impl HeldEvents {
     ) {
         if self.cold.is_empty() {
             self.cold_bytes = 0;
-            self.warm_us = now_us(service);
+            self.cold_since_us = now_us(service);
         }
 
-        let events = Vec::from_iter(list.events.iter().map(|it| it.event.clone()));
+        let events = Vec::from_iter(list.events.iter().map(|shared| shared.event.clone()));
         let previous_bytes = events.iter().map(|event| cursor.previous_bytes(event));
         self.cold_bytes += list.bytes + previous_bytes.sum::<usize>();
 
@@ -108,9 +108,9 @@ impl HeldEvents {
     /// Delivers what needs no more waiting, and releases the revisions that the cursor has read
     /// unless their previous values are still needed.
     pub fn deliver_due(&mut self, service: &Service, cursor: &mut Cursor) {
-        self.take_cached(service, cursor);
+        self.hand_out_cached(service, cursor);
         if !self.cold.is_empty() {
-            let is_late = now_us(service) >= self.warm_us + COLD_US_MAX;
+            let is_late = now_us(service) >= self.cold_since_us + COLD_US_MAX;
             if is_late || service.hub.lock().is_asked_for_progress() {
                 self.read_cold(service, cursor);
             }
@@ -119,7 +119,7 @@ impl HeldEvents {
         if self.cold.is_empty() {
             cursor.release();
         }
-        if now_us(service) >= self.due_us {
+        if now_us(service) >= self.collected_due_us {
             self.deliver_collected(service);
         }
     }
@@ -130,15 +130,18 @@ impl HeldEvents {
         self.deliver_collected(service);
     }
 
-    fn take_cached(&mut self, service: &Service, cursor: &Cursor) {
+    fn hand_out_cached(&mut self, service: &Service, cursor: &Cursor) {
         let is_complete = |revision: &mut ColdRevision| {
-            let mut lacking = revision.events.iter_mut().filter(|it| it.prev_kv.is_none());
+            let mut lacking = revision
+                .events
+                .iter_mut()
+                .filter(|event| event.prev_kv.is_none());
             lacking.all(|event| cursor.add_cached_previous(event))
         };
 
         for (group, mut revisions) in take(&mut self.cold) {
             while let Some(revision) = revisions.pop_front_if(is_complete) {
-                self.complete(service, group, revision);
+                self.hand_out_revision(service, group, revision);
             }
             if !revisions.is_empty() {
                 self.cold.insert(group, revisions);
@@ -160,12 +163,12 @@ impl HeldEvents {
                     service.hub.lock().group_falls_behind(group, first);
                     break;
                 }
-                self.complete(service, group, revision);
+                self.hand_out_revision(service, group, revision);
             }
         }
     }
 
-    fn complete(&mut self, service: &Service, group: u64, revision: ColdRevision) {
+    fn hand_out_revision(&mut self, service: &Service, group: u64, revision: ColdRevision) {
         let events = Vec::from_iter(revision.events.into_iter().map(SharedEvent::new));
         self.hand_out(service, group, revision.watchers, &EventList::new(&events));
     }
@@ -180,8 +183,8 @@ impl HeldEvents {
             hub.deliver(group, &EventList::new(&events));
         }
 
-        let pause_us = (take(&mut self.crowd) as u64 * RESPONSE_US).min(PAUSE_US_MAX);
+        let pause_us = (take(&mut self.largest_group) as u64 * RESPONSE_US).min(PAUSE_US_MAX);
         self.collected_bytes = 0;
-        self.due_us = now_us(service) + pause_us;
+        self.collected_due_us = now_us(service) + pause_us;
     }
 }

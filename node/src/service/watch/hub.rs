@@ -83,7 +83,7 @@ pub struct Hub {
     watchers: BTreeMap<u64, Box<Watcher>>,
     groups: Groups,
     /// The progress request of each stream that has one.
-    asking: BTreeMap<u64, ProgressRequest>,
+    progress_requests: BTreeMap<u64, ProgressRequest>,
     /// The streams that have new work since the last [`Hub::take_wakers`].
     touched: BTreeSet<u64>,
     /// Whether any stream has a keyspace that [`Hub::check_keyspaces`] has yet to check.
@@ -100,7 +100,7 @@ impl Hub {
     }
 
     pub fn close(&mut self, stream: u64) {
-        self.asking.remove(&stream);
+        self.progress_requests.remove(&stream);
         let ids = self.streams.remove(&stream).map(|stream| stream.ids);
         ids.into_iter()
             .flatten()
@@ -113,8 +113,14 @@ impl Hub {
 
     /// Returns the numbers of streams, watchers, watchers that are behind, and pending events.
     pub fn counts(&self) -> [usize; 4] {
-        let behind = self.watchers.values().filter(|it| it.next.is_none());
-        let pending = self.streams.values().map(|it| it.outbox.pending_events());
+        let behind = self
+            .watchers
+            .values()
+            .filter(|watcher| watcher.next.is_none());
+        let pending = self
+            .streams
+            .values()
+            .map(|stream| stream.outbox.pending_events());
         [
             self.streams.len(),
             self.watchers.len(),
@@ -126,7 +132,11 @@ impl Hub {
     /// Returns whether a stream has to send an error, or a response without events.
     pub fn has_notice(&mut self, stream: u64) -> bool {
         let outbox = &self.stream(stream).outbox;
-        outbox.error.is_some() || outbox.items.iter().any(|it| matches!(it, Item::Notice(_)))
+        outbox.error.is_some()
+            || outbox
+                .items
+                .iter()
+                .any(|item| matches!(item, Item::Notice(_)))
     }
 
     pub fn set_tenancy(&mut self, stream: u64, tenancy: Tenancy) {
@@ -144,6 +154,7 @@ impl Hub {
         if !std::mem::take(&mut self.has_unchecked) && !have_changed {
             return;
         }
+
         let mut failed = Vec::new();
         for (number, stream) in &self.streams {
             match stream.tenancy.as_ref().map(&check) {
@@ -152,6 +163,7 @@ impl Hub {
                 Some(Some(Ok(()))) | None => {}
             }
         }
+
         for (number, error) in failed {
             self.end(number, error);
         }
@@ -161,7 +173,11 @@ impl Hub {
     pub fn watchers_by_keyspace(&self) -> BTreeMap<u64, u64> {
         let mut counts = BTreeMap::new();
         for stream in self.streams.values() {
-            if let Some(keyspace) = stream.tenancy.as_ref().and_then(|it| it.keyspace.as_ref()) {
+            if let Some(keyspace) = stream
+                .tenancy
+                .as_ref()
+                .and_then(|tenancy| tenancy.keyspace.as_ref())
+            {
                 *counts.entry(keyspace.id).or_default() += stream.ids.len() as u64;
             }
         }
@@ -175,6 +191,7 @@ impl Hub {
             .expect("a stream outlives its watchers and its handle")
     }
 
+    /// Queues a response without events. If it does not fit, the stream fails.
     pub fn say(&mut self, stream: u64, id: i64, revision: Revision, news: WatchPayload) {
         self.stream(stream)
             .outbox
@@ -192,7 +209,7 @@ impl Hub {
     /// Adds a watcher while the store is at `current`, or returns why it is rejected.
     pub fn create(
         &mut self,
-        on: u64,
+        stream_number: u64,
         mut watch: Watch,
         current: Revision,
     ) -> Result<(), &'static str> {
@@ -200,7 +217,8 @@ impl Hub {
         self.last_number += 1;
         let number = self.last_number;
         let position = self.position;
-        let stream = self.stream(on);
+        let stream = self.stream(stream_number);
+
         if watch.id == 0 {
             while stream.ids.contains_key(&stream.next_id) {
                 stream.next_id += 1;
@@ -210,11 +228,13 @@ impl Hub {
         } else if stream.ids.contains_key(&watch.id) {
             return Err("mvcc: duplicate watch ID provided on the WatchStream");
         }
+
         if !stream.held.grow(WATCHER_BYTES + key_bytes(&watch.interval)) {
             return Err("etcdserver: too many requests");
         }
         stream.ids.insert(watch.id, number);
-        self.say(on, watch.id, current, WatchPayload::Created);
+        self.say(stream_number, watch.id, current, WatchPayload::Created);
+
         let group = self.groups.join(&watch);
         self.groups.set_live(group, number, true);
         let from = if watch.start.0 == 0 {
@@ -224,12 +244,13 @@ impl Hub {
         };
         let watcher = Watcher {
             watch,
-            stream: on,
+            stream: stream_number,
             group,
             next: Some(from),
             is_quiet: true,
         };
         self.watchers.insert(number, Box::new(watcher));
+
         // Replay a past start revision even if it is not dispatched yet, to detect a compaction.
         if Some(from) <= position.max(Some(current)) {
             self.fall_behind(number, from);
@@ -268,7 +289,7 @@ impl Hub {
             let next = self.watchers[&number].next;
             match list
                 .events
-                .partition_point(|it| Some(it.event.kv.mod_revision) < next)
+                .partition_point(|shared| Some(shared.event.kv.mod_revision) < next)
             {
                 0 => self.offer(number, list.clone()),
                 seen => self.offer(number, EventList::new(&list.events[seen..])),
@@ -278,13 +299,14 @@ impl Hub {
 
     /// Queues events for a watcher. If the queue is full, it must replay them from the history.
     fn offer(&mut self, number: u64, EventList { events, bytes }: EventList) {
-        let mut revisions = events.iter().map(|it| it.event.kv.mod_revision);
+        let mut revisions = events.iter().map(|shared| shared.event.kv.mod_revision);
         let (Some(watcher), Some(first)) = (self.watchers.get_mut(&number), revisions.next())
         else {
             return;
         };
         let revision = revisions.next_back().unwrap_or(first);
         watcher.is_quiet = false;
+
         let stream = watcher.stream;
         let Watch { id, fragment, .. } = &watcher.watch;
         let news = WatchPayload::Events {
@@ -296,6 +318,7 @@ impl Hub {
             revision,
             news,
         };
+
         if !self.stream(stream).outbox.offer(number, response, bytes) {
             self.fall_behind(number, first);
         } else if let Some(watcher) = self.watchers.get_mut(&number) {
@@ -308,6 +331,7 @@ impl Hub {
         if let Some(watcher) = self.watchers.get_mut(&number)
             && let Some(next) = watcher.next.take()
         {
+            // The revisions before `next` are already queued or replayed.
             let replay = Replay {
                 watcher: number,
                 from: from.max(next),
@@ -349,17 +373,22 @@ impl Hub {
             .get_mut(&stream)
             .expect("its handle lives")
             .outbox;
+
+        // A stream that has ended sends its final responses, and then its error.
         if !outbox.last.is_empty() {
             return Poll::Ready(Ok(Next::Send(std::mem::take(&mut outbox.last))));
         }
         if let Some(error) = &outbox.error {
             return Poll::Ready(Err(error.clone()));
         }
+
         match outbox.take(|watcher| self.watchers.contains_key(&watcher), fits) {
             Taken::NeedsRoom(bytes) => return Poll::Ready(Ok(Next::AwaitRoom(bytes))),
             Taken::Responses(responses) if responses.is_empty() => {}
             Taken::Responses(responses) => return Poll::Ready(Ok(Next::Send(responses))),
         }
+
+        // Now the queue is empty, or it starts with the replay of a watcher that still exists.
         let Some(Item::Replay(replay)) = outbox.items.front_mut() else {
             outbox.waker = Some(waker.clone());
             return Poll::Pending;
@@ -371,6 +400,9 @@ impl Hub {
         let end = replay
             .to
             .unwrap_or(current.max(self.position.unwrap_or(current)));
+
+        // Once the gap is small, fix the replay's end and make the watcher live under the same
+        // lock. Its live events start after `end`, and queue up after this replay.
         if replay.to.is_none() && end.0 - replay.from.0 < REPLAY_REVISIONS_MAX {
             replay.to = Some(end);
             watcher.next = Some(replay.from.max(Revision(end.0 + 1)));
@@ -391,13 +423,16 @@ impl Hub {
             return false;
         };
         watcher.is_quiet &= !has_events;
+
+        // The hub was unlocked during the read, so the stream may have ended since.
         let items = &mut self.stream(stream).outbox.items;
         if items
-            .pop_front_if(|item| matches!(item, Item::Replay(it) if *it == replay))
+            .pop_front_if(|item| matches!(item, Item::Replay(queued) if *queued == replay))
             .is_none()
         {
             return false;
         }
+
         let rest = Item::Replay(Replay {
             from: Revision(through.0 + 1),
             ..replay
@@ -405,6 +440,7 @@ impl Hub {
         match replay.to {
             // Requeue the replay at the back, so that the stream's other watchers go first.
             None => items.push_back(rest),
+            // The watcher is live again, so the rest must precede its queued events.
             Some(to) if through < to => items.push_front(rest),
             Some(_) => {}
         }
@@ -417,40 +453,50 @@ impl Hub {
     }
 
     pub fn ask_for_progress(&mut self, stream: u64, current: Revision) {
-        self.asking.entry(stream).or_insert(ProgressRequest {
-            revision: current,
-            awaits_client: false,
-        });
+        self.progress_requests
+            .entry(stream)
+            .or_insert(ProgressRequest {
+                revision: current,
+                awaits_client: false,
+            });
     }
 
     /// Returns whether a progress request may be waiting only for the dispatcher.
     pub fn is_asked_for_progress(&self) -> bool {
-        self.asking.values().any(|asked| !asked.awaits_client)
+        self.progress_requests
+            .values()
+            .any(|request| !request.awaits_client)
     }
 
     /// Responds to the progress requests of streams whose watchers have all received everything up
     /// to `delivered`. As in etcd, a stream gets no response if it has no watchers, or one that
     /// starts at a future revision.
     pub fn answer_progress(&mut self, delivered: Revision, is_tick: bool) {
-        for (stream, mut asked) in std::mem::take(&mut self.asking) {
+        for (stream, mut request) in std::mem::take(&mut self.progress_requests) {
             if !is_tick && self.streams[&stream].ids.len() > PROMPT_PROGRESS_WATCHERS_MAX {
-                self.asking.insert(stream, asked);
+                self.progress_requests.insert(stream, request);
                 continue;
             }
+
             let start = self
                 .watchers_of(stream)
                 .map(|watcher| watcher.watch.start)
                 .max();
-            if start.is_none_or(|start| start > asked.revision.max(delivered)) {
+            if start.is_none_or(|start| start > request.revision.max(delivered)) {
                 continue;
             }
 
-            let is_due = asked.revision <= delivered;
-            if is_due && self.watchers_of(stream).all(|it| it.is_at(delivered)) {
+            let is_due = request.revision <= delivered;
+            if is_due
+                && self
+                    .watchers_of(stream)
+                    .all(|watcher| watcher.is_at(delivered))
+            {
                 self.say(stream, NO_WATCHER, delivered, WatchPayload::Progress);
             } else {
-                asked.awaits_client = is_due;
-                self.asking.insert(stream, asked);
+                // A request that is due but unanswered waits for a watcher, not for the dispatcher.
+                request.awaits_client = is_due;
+                self.progress_requests.insert(stream, request);
             }
         }
     }
@@ -459,20 +505,22 @@ impl Hub {
     pub fn report_progress(&mut self, revision: Revision, now_ms: u64, interval_ms: u64) {
         let due = self.streams.iter_mut();
         let due =
-            due.filter(|(_, watcher)| now_ms.saturating_sub(watcher.reported_ms) >= interval_ms);
-        for (on, stream) in due {
+            due.filter(|(_, stream)| now_ms.saturating_sub(stream.reported_ms) >= interval_ms);
+        for (stream_number, stream) in due {
             stream.reported_ms = now_ms;
+
             for (&id, number) in &stream.ids {
                 if let Some(watcher) = self.watchers.get_mut(number)
                     && std::mem::replace(&mut watcher.is_quiet, true)
                     && watcher.watch.progress_notify
                     && watcher.is_at(revision)
                 {
+                    // A periodic report is dropped if it does not fit, unlike a notice.
                     let news = WatchPayload::Progress;
                     stream
                         .outbox
                         .offer(*number, WatchResponse { id, revision, news }, 0);
-                    self.touched.insert(*on);
+                    self.touched.insert(*stream_number);
                 }
             }
         }

@@ -16,17 +16,17 @@ pub struct Interests {
 }
 
 impl Interests {
-    pub fn add(&mut self, interval: &Interval, watcher: u64) {
+    pub fn add(&mut self, interval: &Interval, group: u64) {
         let prefix = shared_prefix(interval);
         let set = match interval {
             Interval::Key(_) => &mut self.keys,
             _ => self.prefixes.entry(prefix.len()).or_default(),
         };
-        set.insert((prefix, watcher));
+        set.insert((prefix, group));
     }
 
-    pub fn remove(&mut self, interval: &Interval, watcher: u64) {
-        let entry = (shared_prefix(interval), watcher);
+    pub fn remove(&mut self, interval: &Interval, group: u64) {
+        let entry = (shared_prefix(interval), group);
         self.keys.remove(&entry);
         if let Some(set) = self.prefixes.get_mut(&entry.0.len())
             && set.remove(&entry)
@@ -44,21 +44,23 @@ impl Interests {
             .map(|(len, set)| (*len, set));
         sets.chain([(key.len(), &self.keys)])
             .flat_map(|(len, set)| {
-                let filed = set.range((key.slice(..len), 0)..=(key.slice(..len), u64::MAX));
-                filed.map(|(_, watcher)| *watcher)
+                let entries = set.range((key.slice(..len), 0)..=(key.slice(..len), u64::MAX));
+                entries.map(|(_, group)| *group)
             })
     }
 }
 
+/// Returns a prefix that all keys of `interval` have.
 fn shared_prefix(interval: &Interval) -> Bytes {
     match interval {
         Interval::Key(key) => key.clone(),
         Interval::From(_) => Bytes::new(),
         Interval::Between { start, end } => {
-            let same = start.iter().zip(end).take_while(|(a, b)| a == b).count();
-            let successor = start.get(same).and_then(|byte| byte.checked_add(1));
-            let is_prefix = successor.is_some_and(|byte| end[same..] == [byte]);
-            start.slice(..same + usize::from(is_prefix))
+            let common_len = start.iter().zip(end).take_while(|(a, b)| a == b).count();
+            // The range from `ab` to `ac` has exactly the keys that start with `ab`.
+            let successor = start.get(common_len).and_then(|byte| byte.checked_add(1));
+            let is_prefix = successor.is_some_and(|byte| end[common_len..] == [byte]);
+            start.slice(..common_len + usize::from(is_prefix))
         }
     }
 }

@@ -98,26 +98,30 @@ impl Outbox {
         if self.items.is_empty() {
             return Taken::Responses(Vec::new());
         }
-        let usual = self.items.len().clamp(16, USUAL_ITEMS_MAX);
-        let mut responses = Vec::with_capacity(usual.min(self.items.len()));
-        let mut total = 0;
+
+        let usual_items = self.items.len().clamp(16, USUAL_ITEMS_MAX);
+        let mut responses = Vec::with_capacity(usual_items.min(self.items.len()));
+        let mut batch_bytes = 0;
         let mut notice_bytes = 0;
         let mut event_bytes = 0;
-        let mut needed = None;
-        while total < BATCH_BYTES
+        let mut needed_bytes = None;
+
+        while batch_bytes < BATCH_BYTES
             && let Some(front) = self.items.front()
         {
+            // The items of a watcher that has ended count as 0 bytes, and are discarded below.
             let bytes = match front {
                 Item::Replay(replay) if exists(replay.watcher) => break,
                 Item::Events { watcher, bytes, .. } if exists(*watcher) => RESPONSE_BYTES + bytes,
                 Item::Notice(_) => RESPONSE_BYTES,
                 Item::Replay(_) | Item::Events { .. } => 0,
             };
-            total += bytes;
-            if total > SMALL_BYTES && !fits(total) {
-                needed = Some(total);
+            batch_bytes += bytes;
+            if batch_bytes > SMALL_BYTES && !fits(batch_bytes) {
+                needed_bytes = Some(batch_bytes);
                 break;
             }
+
             match self.items.pop_front() {
                 Some(Item::Notice(response)) => {
                     notice_bytes += RESPONSE_BYTES;
@@ -128,18 +132,21 @@ impl Outbox {
                     bytes: size,
                     ..
                 }) => {
+                    // Shared events stay charged until the last adjacent response is removed.
                     event_bytes += bytes_beside(&response, size, self.items.front());
                     responses.extend((bytes > 0).then_some(response));
                 }
                 Some(Item::Replay(_)) | None => {}
             }
         }
+
         self.notices.shrink(notice_bytes);
         self.events.shrink(event_bytes);
         if self.items.is_empty() {
-            self.items.shrink_to(usual.next_power_of_two());
+            self.items.shrink_to(usual_items.next_power_of_two());
         }
-        match needed {
+
+        match needed_bytes {
             Some(bytes) if responses.is_empty() => Taken::NeedsRoom(bytes),
             _ => Taken::Responses(responses),
         }
@@ -147,6 +154,7 @@ impl Outbox {
 
     /// Returns the first revision that is still queued, for each watcher that has one.
     pub fn first_unsent(&self) -> BTreeMap<u64, Revision> {
+        // Iterate backward, so that a watcher's earliest item overwrites its later ones.
         let unsent = self.items.iter().rev().filter_map(|item| match item {
             Item::Events {
                 watcher, response, ..
@@ -164,7 +172,7 @@ impl Outbox {
             Item::Events { .. } | Item::Replay(_) => None,
         });
         // A queued progress notification can cover events that are dropped here.
-        let notices = notices.filter(|it| !matches!(it.news, WatchPayload::Progress));
+        let notices = notices.filter(|notice| !matches!(notice.news, WatchPayload::Progress));
 
         self.last = notices.chain(progress).collect();
         self.error = Some(error);

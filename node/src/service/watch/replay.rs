@@ -39,17 +39,19 @@ pub fn read(
     let mut events = Vec::new();
     let mut bytes = 0;
     let mut revisions = 0;
-    let mut unread = None;
+    let mut first_unread = None;
     for _ in 0..SCANNED_REVISIONS_MAX {
         let before = cursor.revision();
         if revisions == REPLAY_REVISIONS_MAX || !cursor.advance(to) {
             break;
         }
 
-        let (found, count, found_bytes) = wanted(&cursor, watch, bytes_max - bytes, skipped_bytes)?;
+        let (found, count, found_bytes) =
+            wanted_events(&cursor, watch, bytes_max - bytes, skipped_bytes)?;
         if found_bytes > bytes_max - bytes {
+            // Return the progress so far. The next read then starts with this revision.
             if before >= from {
-                unread = Some(cursor.revision());
+                first_unread = Some(cursor.revision());
                 break;
             }
             return Ok(Replayed::Large(LargeRevision {
@@ -68,14 +70,15 @@ pub fn read(
     if watch.prev_kv {
         cursor.add_previous(&mut events)?;
     }
-    let through = unread.map_or(cursor.revision(), |it| Revision(it.0 - 1));
+
+    let through = first_unread.map_or(cursor.revision(), |revision| Revision(revision.0 - 1));
     let events = events.into_iter().map(SharedEvent::new).collect();
     Ok(Replayed::Events(events, through))
 }
 
 /// Returns the watcher's events in the cursor's revision, their number, and their size with
 /// previous values. The list is incomplete if the size exceeds `bytes_max`.
-fn wanted(
+fn wanted_events(
     cursor: &Cursor,
     watch: &Watch,
     bytes_max: usize,
@@ -100,6 +103,7 @@ fn wanted(
             *skipped_bytes += event.bytes();
         }
     };
+
     cursor.writes(|write| match write {
         Write::Key(event) => add(event),
         Write::Range(_) if watch.no_delete => {}

@@ -49,6 +49,7 @@ impl Call<'_> {
         let entered = entered.inspect_err(|_| drop(self.client.meter_watch(&watch.interval)))?;
         entered.scope.check_owned(&watch.interval)?;
         drop(entered);
+
         let stream = self.watch()?;
         stream.create(watch).await?;
         Ok(stream)
@@ -59,6 +60,9 @@ impl Call<'_> {
         self.enter_stream()?;
         let client = self.client.clone();
         let service = &self.client.service;
+
+        // Start the dispatcher if none runs. The hub stays locked until the stream is added, so the
+        // dispatcher cannot find it empty and exit.
         let mut hub = service.hub.lock();
         if hub.position.is_none() {
             // Do not return "no leader" here, because Go clients would give up permanently.
@@ -69,6 +73,7 @@ impl Call<'_> {
             hub.position = Some(position);
             hub.queued = position;
         }
+
         let held = [&client.watching, &client.watching, &client.events].map(Share::nothing);
         let number = hub.open(Stream::new(held, service.now_ms()));
         Ok(WatchStream {
@@ -80,6 +85,7 @@ impl Call<'_> {
 }
 
 impl Service {
+    /// Changes the hub, and wakes the streams that have new work after unlocking it.
     pub(in crate::service) fn with_hub<T>(&self, change: impl FnOnce(&mut Hub) -> T) -> T {
         let mut hub = self.hub.lock();
         let result = change(&mut hub);
@@ -111,12 +117,16 @@ impl WatchStream {
             // Fail the whole stream: clients retry a failed stream, but not a rejected watcher.
             return permitted;
         }
+
         let service = &self.client.service;
         let stream = self.number;
+
+        // Without a start revision, a watch begins at this member's next one, so catch up first.
         if watch.start.0 == 0 && permitted.is_ok() {
             service.caught_up().await?;
         }
         let current = service.watched_revision();
+
         service.with_hub(|hub| {
             let created = if watch.start.0 < 0 {
                 Err(errors::COMPACTED.message)
@@ -136,17 +146,24 @@ impl WatchStream {
     async fn admit(&self, watch: &mut Watch) -> Result<(), Status> {
         let client = self.client.revalidated().await;
         let scope = client.permit(Request::Watch(&watch.interval)).await?;
-        let id = |scope: &Scope| scope.keyspace().map(|it| it.id);
-        if id(self.scope.get_or_init(|| scope.clone())) != id(&scope) {
+
+        // All watchers of a stream must be in the same keyspace.
+        let keyspace_id = |scope: &Scope| scope.keyspace().map(|keyspace| keyspace.id);
+        if keyspace_id(self.scope.get_or_init(|| scope.clone())) != keyspace_id(&scope) {
             return Err(errors::KEYSPACE_CHANGED);
         }
+
         if scope.keyspace().is_some() {
             if client.is_metered {
                 scope.admit_request().await?;
             }
+
+            // Authorize the stored keys too, so that a mistake in the translation leaks nothing.
             scope.inbound(watch);
             client.authorize(&*client.service.reader()?, Request::Watch(&watch.interval))?;
         }
+
+        // Register the user, so that a change of its keyspace also ends an idle stream.
         if let Some(tenancy) = self.tenancy() {
             client.service.hub.lock().set_tenancy(self.number, tenancy);
             client.service.follow_departures();
@@ -160,7 +177,7 @@ impl WatchStream {
             .client
             .credentials
             .as_ref()
-            .filter(|it| &*it.user != ROOT)?;
+            .filter(|credentials| &*credentials.user != ROOT)?;
         Some(Tenancy {
             user: Arc::clone(&credentials.user),
             keyspace: self.scope.get()?.keyspace().cloned(),
@@ -210,15 +227,20 @@ impl WatchStream {
         self.next_with(true).await
     }
 
-    async fn next_with(&self, takes_pieces: bool) -> Result<(Vec<WatchResponse>, Lists), Status> {
+    /// Waits until there is a response to send, and translates it for the client's keyspace. With
+    /// `accepts_pieces`, the events of a large revision are returned as an unread list.
+    async fn next_with(&self, accepts_pieces: bool) -> Result<(Vec<WatchResponse>, Lists), Status> {
         let service = &self.client.service;
         let unsent = &self.client.unsent;
         let mut granted_bytes = 0;
+
         loop {
+            // Apply the keyspace's rate limit, unless a notice or an error is waiting.
             if let Some(scope) = self.scope.get() {
                 let is_urgent = || service.hub.lock().has_notice(self.number);
                 scope.pace_watchers(service, is_urgent).await;
             }
+
             let fits = move |bytes| bytes <= granted_bytes || unsent.has_room(bytes);
             let next = poll_fn(|task| {
                 let current = service.watched_revision();
@@ -238,7 +260,7 @@ impl WatchStream {
                     continue;
                 }
                 Next::Replay(replay, watch, to) => {
-                    match self.replay(replay, watch, to, takes_pieces).await {
+                    match self.replay(replay, watch, to, accepts_pieces).await {
                         Ok((response, lists)) => (Vec::from_iter(response), lists),
                         Err(error) => {
                             self.end(error);
@@ -250,21 +272,29 @@ impl WatchStream {
             if responses.is_empty() {
                 continue;
             }
-            let scope = self.scope.get().filter(|it| it.keyspace().is_some());
+
+            // Check that the user's keyspace has not changed. A stream without a keyspace skips
+            // that check while the store is not open.
+            let scope = self.scope.get().filter(|scope| scope.keyspace().is_some());
             match (service.reader(), scope) {
                 (Err(_), None) => {}
                 (reader, _) => drop(self.confine(reader?)?),
             }
+
+            // An unread list was counted by `replay`, and is translated when it is read.
             if !lists.lists.is_empty() {
                 return Ok((responses, lists));
             }
-            let events = responses.iter().map(|it| it.events().len() as u64);
+
+            let events = responses
+                .iter()
+                .map(|response| response.events().len() as u64);
             service.metrics.server.events.inc_by(events.sum());
             self.client.count_events(&responses);
             return match scope {
                 Some(scope) => {
                     let events = responses.iter().flat_map(WatchResponse::events);
-                    scope.charge_watchers(service, events.map(|it| it.event.bytes()).sum());
+                    scope.charge_watchers(service, events.map(|shared| shared.event.bytes()).sum());
                     Ok((scope.outbound(responses)?, lists))
                 }
                 None => Ok((responses, lists)),
@@ -272,22 +302,26 @@ impl WatchStream {
         }
     }
 
+    /// Runs one step of a replay, up to revision `to` at most. Returns no response if it found no
+    /// events, if the watcher or its stream has ended, or if the store is not open.
     async fn replay(
         &self,
         replay: Replay,
         watch: Watch,
         to: Revision,
-        takes_pieces: bool,
+        accepts_pieces: bool,
     ) -> Result<(Option<WatchResponse>, Lists), Status> {
         let service = &self.client.service;
         let id = watch.id;
         let fragment = watch.fragment;
         let mut lists = Lists::default();
-        let read = self.read_history(&watch, (replay.from, to), takes_pieces);
+
+        let read = self.read_history(&watch, (replay.from, to), accepts_pieces);
         let Some((read, reserved)) = read.await? else {
             service.clock.timer(STATE_INTERVAL).await;
             return Ok((None, lists));
         };
+
         let (events, through) = match read {
             Ok(Replayed::Events(events, through)) => (events, through),
             Ok(Replayed::Large(large)) => {
@@ -296,6 +330,8 @@ impl WatchStream {
                 scope.charge_watchers(service, large.bytes);
                 self.client
                     .count_history(&watch.interval, large.count, large.bytes);
+
+                // The response gets a placeholder, which stands for the events of the list.
                 let source = Source::Events(large.events, watch);
                 lists
                     .lists
@@ -316,8 +352,10 @@ impl WatchStream {
             }
             Err(error) => return Err(error.into()),
         };
+
         let has_events = !events.is_empty();
         let is_wanted = (service.hub.lock()).replayed(self.number, replay, through, has_events);
+
         // Clients and proxies resume after this revision, so it must not cover later events.
         let revision = through;
         let events = events.into();
@@ -331,23 +369,27 @@ impl WatchStream {
         &self,
         watch: &Watch,
         mut revisions: (Revision, Revision),
-        takes_pieces: bool,
+        accepts_pieces: bool,
     ) -> Result<Option<(Result<Replayed, kv::Error>, Held)>, Status> {
         let service = &self.client.service;
         let unsent = &self.client.unsent;
         let whole_bytes_max = service.config.whole_bytes_max;
-        let usual = whole_bytes_max.min(match watch.fragment {
+
+        // If memory is short, read a small part instead of waiting for the usual amount.
+        let usual_bytes = whole_bytes_max.min(match watch.fragment {
             true => FRAGMENTED_BYTES_MAX,
             false => MERGED_BYTES_MAX,
         });
-        let mut bytes_max = match unsent.has_room(COPIES * usual) {
-            true => usual,
-            false => MERGED_BYTES_MIN.min(usual),
+        let mut bytes_max = match unsent.has_room(COPIES * usual_bytes) {
+            true => usual_bytes,
+            false => MERGED_BYTES_MIN.min(usual_bytes),
         };
+
         let watched = &watch.interval;
         loop {
             let reserved = unsent.wait(COPIES * bytes_max).await;
             let reserved = reserved.ok_or(errors::WATCH_WITHOUT_MEMORY)?;
+
             let (Some(reader), watch) = (service.handle.reader(), watch.clone()) else {
                 return Ok(None);
             };
@@ -359,18 +401,23 @@ impl WatchStream {
                 Ok(((read, reserved), skipped_bytes))
             };
             let (read, skipped_bytes) = self.client.offload(read).await?;
+
+            // Events that the watcher filters out were read too, so they count as its load.
             self.client.count_history(watched, 0, skipped_bytes);
             if let Some(scope) = self.scope.get() {
                 scope.charge_watchers(service, skipped_bytes);
             }
+
             match read {
                 (Ok(Replayed::Large(large)), reserved) => {
                     drop(reserved);
-                    if takes_pieces && large.bytes > whole_bytes_max {
+                    if accepts_pieces && large.bytes > whole_bytes_max {
                         let reserved = unsent.wait(PIECE_BYTES).await;
                         let reserved = reserved.ok_or(errors::WATCH_WITHOUT_MEMORY)?;
                         return Ok(Some((Ok(Replayed::Large(large)), reserved)));
                     }
+
+                    // A revision is never split, so read it again with enough memory for it.
                     bytes_max = large.bytes;
                     revisions.1 = large.revision;
                 }
