@@ -5,6 +5,7 @@
 //! peer. If a majority of the known clocks agrees on a different time, that time is used instead.
 
 use quorate_kv::CLOCK_TOLERANCE_MS;
+use quorate_raft::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long an unconfirmed wall clock jump is ignored, and how long a peer's time stays valid.
@@ -41,9 +42,9 @@ pub struct ClusterClock {
     /// The value of `own` before a recent clock jump. A jump back to it is accepted immediately.
     earlier: Option<(i64, u64)>,
     /// For each peer, its wall clock's offset from our monotonic clock, and when it was measured.
-    peers: BTreeMap<u64, (i64, u64)>,
+    peers: BTreeMap<MemberId, (i64, u64)>,
     /// The members that were removed from the cluster.
-    removed: BTreeSet<u64>,
+    removed: BTreeSet<MemberId>,
 }
 
 fn offset(unix_ms: u64, monotonic_ms: u64) -> i64 {
@@ -58,7 +59,7 @@ fn agree(one: i64, other: i64) -> bool {
 
 impl ClusterClock {
     /// Records a peer's wall clock time, unless the round trip was too slow to be precise.
-    pub fn hear(&mut self, peer: u64, unix_ms: u64, sent_ms: u64, now_ms: u64) {
+    pub fn hear(&mut self, peer: MemberId, unix_ms: u64, sent_ms: u64, now_ms: u64) {
         if (sent_ms..=sent_ms.saturating_add(CLOCK_TOLERANCE_MS / 2)).contains(&now_ms) {
             let offset = offset(unix_ms, sent_ms.midpoint(now_ms));
             self.peers.insert(peer, (offset, now_ms));
@@ -67,7 +68,7 @@ impl ClusterClock {
 
     /// Leaves a removed member out of the majority, because its machine may rejoin with a new ID.
     /// Its last time can still contradict a jump of our clock.
-    pub(crate) fn note_removal(&mut self, peer: u64) {
+    pub(crate) fn note_removal(&mut self, peer: MemberId) {
         self.removed.insert(peer);
     }
 
@@ -204,10 +205,10 @@ mod tests {
     fn forward_clock_jump_is_ignored_until_a_peer_confirms_it() {
         let mut clock = ClusterClock::default();
         clock.read(NOON, 0);
-        clock.hear(2, NOON, 0, 0);
+        clock.hear(MemberId(2), NOON, 0, 0);
         let held = clock.read(NOON + HOUR, 0);
         assert_eq!((held.unix_ms, held.own_ms), (NOON, NOON + HOUR));
-        clock.hear(2, NOON + HOUR, 0, 0);
+        clock.hear(MemberId(2), NOON + HOUR, 0, 0);
         let confirmed = clock.read(NOON + HOUR, 0);
         assert_eq!((confirmed.unix_ms, confirmed.skew_ms), (NOON + HOUR, 0));
     }
@@ -226,16 +227,16 @@ mod tests {
     #[test]
     fn two_agreeing_peers_overrule_the_local_clock_but_one_peer_does_not() {
         let mut clock = ClusterClock::default();
-        clock.hear(2, NOON, 0, 0);
+        clock.hear(MemberId(2), NOON, 0, 0);
         let alone = clock.read(NOON + HOUR, 0);
         assert_eq!((alone.unix_ms, alone.is_settled), (NOON + HOUR, false));
         assert_eq!(
             (alone.skew_ms, alone.earliest_ms),
             (HOUR.cast_signed(), NOON)
         );
-        clock.hear(3, NOON, 0, 5000);
+        clock.hear(MemberId(3), NOON, 0, 5000);
         assert_eq!(clock.read(NOON + HOUR, 0), alone, "the response was slow");
-        clock.hear(3, NOON, 0, 0);
+        clock.hear(MemberId(3), NOON, 0, 0);
         let outvoted = clock.read(NOON + HOUR, 0);
         assert_eq!(
             (outvoted.unix_ms, outvoted.own_ms, outvoted.skew_ms),
@@ -248,8 +249,8 @@ mod tests {
     #[test]
     fn one_peer_with_a_wrong_clock_does_not_change_the_trusted_time() {
         let mut clock = ClusterClock::default();
-        clock.hear(2, NOON + HOUR, 0, 0);
-        clock.hear(3, NOON + 100, 0, 0);
+        clock.hear(MemberId(2), NOON + HOUR, 0, 0);
+        clock.hear(MemberId(3), NOON + 100, 0, 0);
         let reading = clock.read(NOON, 0);
         assert_eq!((reading.unix_ms, reading.skew_ms), (NOON, 0));
     }

@@ -10,7 +10,7 @@ use crate::driver::inbox::{INBOX_REQUESTS_MAX, Refused, Urgency};
 use crate::driver::shared::{Reporter, Shared};
 use crate::driver::volume::Volume;
 use crate::ids::added_member_id;
-use crate::peer::{LeaseQuestion, MemberChange, MemberRequest};
+use crate::peer::{LeaseQuestion, MemberChange, MemberRequest, TimedReport};
 use crate::reply::{Reply, Reservation};
 use crate::serving::{Clients, Serving};
 use crate::types::{
@@ -20,6 +20,7 @@ use crate::types::{
 use quorate_api::revisions::{Predecessor, first_revision};
 use quorate_kv::auth::Credentials;
 use quorate_kv::{self as kv, Caller, Command, Inadmissible, RequestId};
+use quorate_raft::MemberId;
 use quorate_storage::revision_log::Hold;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -246,7 +247,7 @@ impl Handle {
     /// Returns the last health report from a peer, with its age in ms.
     pub fn last_health_report(&self, peer: u64) -> Option<(u64, Arc<[u8]>)> {
         let reports = self.shared.health_reports.lock();
-        let (at_ms, report) = reports.heard.get(&peer)?;
+        let TimedReport { at_ms, report } = reports.heard.get(&MemberId(peer))?;
         Some((self.shared.now_ms() - at_ms, Arc::clone(report)))
     }
 
@@ -257,8 +258,8 @@ impl Handle {
 
     /// Returns the last backup report from a leader, as its sender, its age in ms and its bytes.
     pub fn last_backup_report(&self) -> Option<(u64, u64, Arc<[u8]>)> {
-        let (from, at_ms, report) = self.shared.backup_reports.lock().heard.clone()?;
-        Some((from, self.shared.now_ms() - at_ms, report))
+        let (from, last) = self.shared.backup_reports.lock().heard.clone()?;
+        Some((from.0, self.shared.now_ms() - last.at_ms, last.report))
     }
 
     /// Returns the replicated backup record, also after the member has stopped. Returns `None`
@@ -277,8 +278,12 @@ impl Handle {
     pub fn peer_backup_settings(&self, age_ms: u64) -> Vec<(u64, Arc<[u8]>)> {
         let since_ms = self.shared.now_ms().saturating_sub(age_ms);
         let settings = &mut self.shared.backup_reports.lock().settings;
-        settings.retain(|_, (at_ms, _)| *at_ms >= since_ms);
-        Vec::from_iter(settings.iter().map(|(id, (_, it))| (*id, Arc::clone(it))))
+        settings.retain(|_, last| last.at_ms >= since_ms);
+        Vec::from_iter(
+            settings
+                .iter()
+                .map(|(id, last)| (id.0, Arc::clone(&last.report))),
+        )
     }
 
     /// Asks the leader, which may be this member, to check the backup archive.
@@ -366,8 +371,11 @@ impl Handle {
 
     /// Transfers leadership to `to`, or to the best voter. Returns the ID of the new leader.
     pub async fn transfer_leader(&self, to: Option<u64>) -> Result<u64, AdminError> {
-        self.admin(|reply| AdminCall::TransferLeader { to, reply })
-            .await
+        let to = to.map(MemberId);
+        let leader = self
+            .admin(|reply| AdminCall::TransferLeader { to, reply })
+            .await?;
+        Ok(leader.0)
     }
 
     /// Raises the feature level to the highest that all members support, without waiting for the
@@ -379,6 +387,7 @@ impl Handle {
 
     /// Whether a member may stop without costing the quorum.
     pub async fn can_stop(&self, id: u64) -> Result<CanStop, AdminError> {
+        let id = MemberId(id);
         self.admin(|reply| AdminCall::CanStop { id, reply }).await
     }
 

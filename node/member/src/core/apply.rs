@@ -56,12 +56,15 @@ impl Core {
     /// up. Raft, ticks and reads of applied data continue. `on_applied` is called right after each
     /// command is applied, with its kind and whether it succeeded.
     pub fn apply(&mut self, on_applied: &mut dyn FnMut(OpKind, bool)) -> Result<bool, Fatal> {
-        if self.to_apply.is_empty() || self.exchanging || self.pauses() {
+        if self.to_apply.is_empty() || self.exchanging || self.must_pause() {
             return Ok(false);
         }
+
         let before = self.applied();
+        // The results of this node's requests, by counter. They are sent after the batch has ended.
         let mut answers: Vec<(u64, Applied)> = Vec::new();
         self.store.set_session_time(self.time.session_time());
+
         for _ in 0..APPLY_BATCH_MAX {
             if self.store().log().is_over_limit() {
                 break;
@@ -69,6 +72,9 @@ impl Core {
             let Some(entry) = self.to_apply.pop() else {
                 break;
             };
+
+            // If the entry needs a damaged value, it stays first in the backlog and is retried
+            // after the next tick.
             let answer = match self.apply_one(&entry) {
                 Err(Fatal::UnreadableValue(_)) => {
                     mark!("history: an entry waits for a value");
@@ -79,11 +85,13 @@ impl Core {
                 }
                 applied => applied?,
             };
+
             // The simulator compares the logged digests between members.
             let index = entry.id.index.0;
             let digest = self.store.digest();
             tracing::trace!(target: "applied", index, digest);
             self.comparison.note(entry.id.index, digest);
+
             if let Some((_, applied)) = &answer {
                 on_applied(applied.kind, applied.result.is_ok());
             }
@@ -92,42 +100,53 @@ impl Core {
                     self.members = members.as_slice().into();
                     self.effects.peers_changed = true;
                 }
+                // The boot nonce identifies the requests of this process.
                 if request.member == self.config.boot_nonce {
                     self.note_proof(request.counter, entry.id.index);
                     answers.push((request.counter, applied));
                 }
             }
+
+            // Proposals that were sent in an older term and are not applied yet never will be, so
+            // they can be sent again (N4).
             if entry.id.term > self.applying.term {
                 self.applying.term = entry.id.term;
                 self.proposals.term_applied(entry.id.term);
             }
+
             self.counts.applied += 1;
             self.retention.push(&entry);
         }
         if self.applied() == before {
             return Ok(false);
         }
+
         // Let the state machine flush up to the durable end of the log. Entries that were applied
         // before their WAL sync may have replaced others, so the old limit may be wrong.
         self.allow_durable();
         self.store.end_batch();
+
         self.follow_leases();
         self.follow_feature_level();
+
+        // Complete the reads and writes that have waited for these entries.
         self.reads.applied(self.applied().index, self.time.ms());
         for (counter, applied) in answers {
             self.own.applied(counter);
             self.own_command_applied(counter, &applied);
             self.proposals.answer(counter, Ok(applied));
         }
+
         self.maybe_trim();
-        Ok(!self.to_apply.is_empty() && !self.pauses())
+        Ok(!self.to_apply.is_empty() && !self.must_pause())
     }
 
     /// Returns whether applying must wait for the disk. Logs once when a pause starts or ends.
-    fn pauses(&mut self) -> bool {
+    fn must_pause(&mut self) -> bool {
         let store = self.store();
         let paused = store.log().is_over_limit();
         let unsynced_bytes = store.log().tail_bytes();
+
         if paused != self.applying.paused {
             self.applying.paused = paused;
             let waiting_bytes = self.to_apply.bytes();
@@ -141,9 +160,11 @@ impl Core {
                 tracing::info!(waiting_bytes, "applying resumed");
             }
         }
+
         paused || self.applying.lacks_value
     }
 
+    /// Applies one entry. Returns the request that the entry carries, if any, and its result.
     pub(super) fn apply_one(
         &mut self,
         entry: &Entry,
@@ -159,12 +180,15 @@ impl Core {
                 context,
             } => {
                 let answer = self.store.apply_membership(entry.id, membership, context)?;
+
                 self.members = self.store().reader().members().list().into();
                 self.effects.peers_changed = true;
+
                 let removed = &self.store().reader().members().removed;
-                if removed.contains(&self.raft.id().0) {
+                if removed.contains(&self.id().0) {
                     self.removed = true;
                 }
+
                 Ok(answer)
             }
         }
@@ -175,6 +199,9 @@ impl Core {
     pub fn state_replaced(&mut self, before: EntryId) {
         self.comparison.reset();
         self.follow_feature_level();
+
+        // If the new state is ahead, the entries in between are never applied here. Proposals that
+        // may be among them fail with an unknown outcome, because they must not be sent again.
         let last = self.applied();
         if last.index > before.index {
             self.to_apply.skip_to(last.index);
@@ -182,8 +209,14 @@ impl Core {
             self.proposals.snapshot_installed(last.term);
             self.reads.applied(last.index, self.time.ms());
         }
+
         self.members = self.store().reader().members().list().into();
-        self.removed |= self.store().reader().members().removed.contains(&self.id());
+        self.removed |= self
+            .store()
+            .reader()
+            .members()
+            .removed
+            .contains(&self.id().0);
         self.effects.peers_changed = true;
     }
 
@@ -194,17 +227,20 @@ impl Core {
         if from >= before.index {
             return Ok(true);
         }
+
         // By Raft's log matching, if the log has `before`, it has the same earlier entries.
-        let is_ours = self.raft.term_at(before.index) == Some(before.term);
+        let has_same_history = self.raft.term_at(before.index) == Some(before.term);
         let entries = self.raft.entries_between(from, before.index);
-        let Some(entries) = entries.filter(|_| is_ours) else {
+        let Some(entries) = entries.filter(|_| has_same_history) else {
             return Ok(false);
         };
+
         for entry in entries {
             mark!("history: entries are applied again");
             // The request for this entry has already received its response.
             self.apply_one(&entry)?;
         }
+
         self.store.end_batch();
         self.allow_durable();
         Ok(true)

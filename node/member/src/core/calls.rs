@@ -15,11 +15,11 @@ pub enum LocalState {
         leader: MemberId,
         term: Term,
     },
-    InForce(LogIndex),
+    InEffect(LogIndex),
     /// The leader of `term` was asked to remove member `id`, which is that leader or this member,
     /// and is no longer known as the leader. The log or the peers will show whether it did.
     Outlived {
-        id: u64,
+        id: MemberId,
         term: Term,
     },
 }
@@ -35,7 +35,7 @@ pub struct LocalCall {
 pub enum Origin {
     Local(u64),
     Remote {
-        from: u64,
+        from: MemberId,
         call: u64,
     },
     /// The leader made the call itself, to promote a learner that is meant to become a voter.
@@ -56,7 +56,14 @@ pub struct Active {
 
 pub struct RunningTransfer {
     pub to: MemberId,
-    pub reply: AdminReply<u64>,
+    pub reply: AdminReply<MemberId>,
+    pub since_ms: u64,
+}
+
+/// A member that was asked to send its clients away before its removal.
+#[derive(Clone, Copy)]
+pub struct Draining {
+    pub member: MemberId,
     pub since_ms: u64,
 }
 
@@ -66,8 +73,7 @@ pub struct Calls {
     pub queue: VecDeque<Requested>,
     pub active: Option<Active>,
     pub transfer: Option<RunningTransfer>,
-    /// The member that was asked to send its clients away before its removal, and since when.
-    pub draining: Option<(u64, u64)>,
+    pub draining: Option<Draining>,
 }
 
 impl Calls {
@@ -88,10 +94,11 @@ impl Calls {
         let active = self.active.as_ref().map(|it| &it.request);
         let next = active.or(self.queue.front().map(|it| &it.request));
         let removed = match next.map(|request| &request.change) {
-            Some(MemberChange::Remove { id, .. }) => Some(*id),
+            Some(MemberChange::Remove { id, .. }) => Some(MemberId(*id)),
             _ => None,
         };
-        self.draining.take_if(|(id, _)| removed != Some(*id));
+        self.draining
+            .take_if(|draining| removed != Some(draining.member));
     }
 }
 

@@ -36,6 +36,7 @@ impl Progress {
             let change = entries.into_iter().rfind(changes_access);
             change.map_or(LogIndex(0), |entry| entry.id.index)
         };
+
         Self {
             access_change: unapplied.map_or(status.last.index, last_change),
             leaderless_ticks: 0,
@@ -62,6 +63,7 @@ fn changes_access(entry: &Entry) -> bool {
 }
 
 impl Core {
+    /// Returns whether the state may be served: as complete, only as a local copy, or not yet.
     pub(super) fn catch_up(&self) -> CatchUp {
         // Until a restored state has raised its revision, clients may have seen higher ones.
         let is_trusted = !self.is_repairing() && !self.is_disputed();
@@ -69,12 +71,17 @@ impl Core {
         if is_usable && self.reads.has_passed_barrier() {
             return CatchUp::Complete;
         }
+
+        // Wait for a read barrier while there is a leader, or an election may still produce one.
         let leaderless_ms = self.progress.leaderless_ticks * self.config.tick_ms;
         let has_given_up = leaderless_ms >= LEADERLESS_ELECTIONS * self.config.election_ms;
         if self.raft.leader().is_some() || !has_given_up {
             return CatchUp::Pending;
         }
-        let is_published = |member: &Member| member.id == self.id() && member.has_started();
+
+        // No barrier can complete. The local state is served only if this member had joined, has
+        // applied its access rules, and cannot have stopped halfway through a replay.
+        let is_published = |member: &Member| member.id == self.id().0 && member.has_started();
         let has_joined = self.members.iter().any(is_published);
         let has_its_rules = self.applied().index >= self.progress.access_change;
         mark!("catch-up: no leader during the join", !has_joined);

@@ -1,12 +1,11 @@
 //! Executes membership calls on the leader.
 //!
-//! This covers etcd's rules, compare-and-set, the steps of a change, leadership transfer, and the
-//! check whether a member can stop. All checks run first and change nothing. Then the leader makes
-//! one proposal.
+//! This covers etcd's rules, compare-and-set and the steps of a change. All checks run first and
+//! change nothing. Then the leader makes one proposal.
 
 use crate::core::Core;
-use crate::core::calls::Step;
-use crate::peer::{CallRefusal, MemberChange, MemberRequest};
+use crate::core::calls::{Draining, Step};
+use crate::peer::{CallRefusal, MemberChange, MemberRequest, Protocol};
 use quorate_base::codec::MEMBERSHIP_IDS_MAX;
 use quorate_kv::switch::Stage;
 use quorate_kv::{self as kv, Caller, Member, MemberOp, Op};
@@ -23,28 +22,33 @@ pub enum Held {
     Draining,
 }
 
-enum Strict {
+enum StrictChange {
     Add { learner: bool },
-    RemoveVoter(u64),
+    RemoveVoter(MemberId),
     Promote,
 }
 
 impl Core {
     /// Starts a change. Returns `None` if the change is already in effect.
-    pub(super) fn start(&mut self, request: &MemberRequest) -> Result<Option<Step>, Held> {
+    pub(super) fn start_change(&mut self, request: &MemberRequest) -> Result<Option<Step>, Held> {
         // The checks below read the applied state, so it must include earlier leaders' entries.
         if self.applying.term() != self.raft.term() {
             return Err(Held::Later);
         }
+
+        // In these stages of a live switch, the cluster waits for reports from its members.
         // Removing a member must not stand in for its report that it holds its clients.
         let stage = self.store().reader().switch().map(|switch| switch.stage);
         if matches!(stage, Some(Stage::Holding | Stage::Draining)) {
             return Err(Held::Later);
         }
+
+        // This comes before the check of `expected`, so that a retry of a completed call succeeds.
         let MemberRequest { caller, change } = request;
-        if self.is_in_force(change) {
+        if self.is_in_effect(change) {
             return Ok(None);
         }
+
         match change {
             MemberChange::Add {
                 id,
@@ -60,12 +64,13 @@ impl Core {
                 };
                 self.start_add(caller, member, *expected).map(Some)
             }
-            MemberChange::Promote { id, expected } => {
-                self.start_promote(caller, *id, *expected).map(Some)
-            }
-            MemberChange::Remove { id, expected } => {
-                self.start_remove(caller, *id, *expected).map(Some)
-            }
+            MemberChange::Promote { id, expected } => self
+                .start_promote(caller, MemberId(*id), *expected)
+                .map(Some),
+            MemberChange::Remove { id, expected } => self
+                .start_remove(caller, MemberId(*id), *expected)
+                .map(Some),
+            // Raft's membership does not change, so this is an ordinary command.
             MemberChange::Update { id, peer_urls } => {
                 let op = MemberOp::Update {
                     id: *id,
@@ -89,14 +94,16 @@ impl Core {
         // been added. So it joins as a learner, and is promoted once it has caught up.
         member.becomes_voter = !member.learner && self.raft.membership().voters.len() == 1;
         member.learner |= member.becomes_voter;
+
         let id = MemberId(member.id);
         let learner = member.learner;
         let stays_learner = member.learner && !member.becomes_voter;
         let op = MemberOp::Add(member);
+
         self.check_expected(expected)?;
         // As in etcd, the cluster's health is checked first. The other checks depend on the applied
         // state.
-        self.check_strict(expected, Strict::Add { learner })?;
+        self.check_strict(expected, StrictChange::Add { learner })?;
         self.check_members(&op)?;
         let learners = self.members.iter().filter(|member| member.learner).count();
         if stays_learner && learners >= self.config.max_learners {
@@ -106,6 +113,7 @@ impl Core {
         if self.members.len() >= MEMBERSHIP_IDS_MAX || self.store().reader().members().is_full() {
             return Err(Held::Refused(CallRefusal::Invalid));
         }
+
         let change = if learner {
             Change::AddLearner(id)
         } else {
@@ -118,25 +126,28 @@ impl Core {
     fn start_promote(
         &mut self,
         caller: &Caller,
-        id: u64,
+        id: MemberId,
         expected: Option<u64>,
     ) -> Result<Step, Held> {
-        let op = MemberOp::Promote { id };
+        let op = MemberOp::Promote { id: id.0 };
         self.check_expected(expected)?;
-        if !self.store().reader().members().members.contains_key(&id) {
+        if !self.store().reader().members().members.contains_key(&id.0) {
             return Err(Held::Refused(CallRefusal::MemberNotFound));
         }
+
         // As in etcd, check the member's progress before checking that it is a learner. In a short
         // log, even a learner that has never connected lags by only a few entries, so require at
         // least one acknowledgment.
         let status = self.raft.status();
-        let there = |peer: &PeerStatus| peer.id.0 == id && peer.matched > LogIndex(0);
-        if id != self.id() && !status.peers.iter().any(there) {
+        let has_acknowledged = |peer: &PeerStatus| peer.id == id && peer.matched > LogIndex(0);
+        if id != self.id() && !status.peers.iter().any(has_acknowledged) {
             return Err(Held::Refused(CallRefusal::LearnerNotReady));
         }
-        self.check_strict(expected, Strict::Promote)?;
+
+        self.check_strict(expected, StrictChange::Promote)?;
         self.check_members(&op)?;
-        let change = Change::AddVoter(MemberId(id));
+
+        let change = Change::AddVoter(id);
         self.propose_change(change, expected, Some((caller, op)))
             .map(|()| Step::Finish)
     }
@@ -144,29 +155,34 @@ impl Core {
     fn start_remove(
         &mut self,
         caller: &Caller,
-        id: u64,
+        id: MemberId,
         expected: Option<u64>,
     ) -> Result<Step, Held> {
-        let op = MemberOp::Remove { id };
+        let op = MemberOp::Remove { id: id.0 };
         self.check_expected(expected)?;
         self.check_members(&op)?;
-        let voter = self.raft.membership().voters.contains(&MemberId(id));
-        if voter {
-            self.check_strict(expected, Strict::RemoveVoter(id))?;
+
+        let is_voter = self.raft.membership().voters.contains(&id);
+        if is_voter {
+            self.check_strict(expected, StrictChange::RemoveVoter(id))?;
             if self.depends_on_stalled_disk_without(id) {
                 return Err(Held::Refused(CallRefusal::Unhealthy));
             }
         }
-        if voter && id != self.id() {
-            let change = Change::AddLearner(MemberId(id));
+
+        // Another voter is first demoted to a learner, and `remove_learner` then removes it (C6).
+        if is_voter && id != self.id() {
+            let change = Change::AddLearner(id);
             self.drain(id, change)?;
             return self
                 .propose_change(change, expected, None)
                 .map(|()| Step::Demote);
         }
-        // Do not demote a leader before its removal: a learner could not complete the removal.
-        let change = Change::Remove(MemberId(id));
-        if voter {
+
+        // A learner is removed in one step. So is this leader, because as a learner it could not
+        // complete its removal.
+        let change = Change::Remove(id);
+        if is_voter {
             self.drain(id, change)?;
         }
         self.propose_change(change, expected, Some((caller, op)))
@@ -175,16 +191,22 @@ impl Core {
 
     /// Asks a voter to send its clients away before `change` removes it. Holds the change until the
     /// voter has done so, for at most an election timeout.
-    fn drain(&mut self, id: u64, change: Change) -> Result<(), Held> {
+    fn drain(&mut self, id: MemberId, change: Change) -> Result<(), Held> {
         let index = self.raft.status().membership_index;
-        let is_reachable = id == self.id() || self.speaks(id, 7);
+        let is_reachable = id == self.id() || self.supports(id, Protocol::SERVING_REPORTS);
         // A change that Raft rejects must not disturb the member's clients.
         if !is_reachable || self.raft.check_membership(&[change], index).is_err() {
             return Ok(());
         }
+
+        // The serving report announces the drain to the voter. Each retry of the change keeps the
+        // start time.
         let now_ms = self.time.ms();
-        self.calls.draining.take_if(|(other, _)| *other != id);
-        let (_, since_ms) = *self.calls.draining.get_or_insert((id, now_ms));
+        self.calls.draining.take_if(|other| other.member != id);
+        let Draining { since_ms, .. } = *self.calls.draining.get_or_insert(Draining {
+            member: id,
+            since_ms: now_ms,
+        });
         match self.is_drained(id) || now_ms >= since_ms + self.config.election_ms {
             true => Ok(()),
             false => Err(Held::Draining),
@@ -203,6 +225,7 @@ impl Core {
         let MemberChange::Remove { id, .. } = &request.change else {
             return Ok(Step::Finish);
         };
+
         let op = MemberOp::Remove { id: *id };
         self.propose_change(
             Change::Remove(MemberId(*id)),
@@ -212,6 +235,8 @@ impl Core {
         .map(|()| Step::Finish)
     }
 
+    /// Proposes a change to Raft. The entry carries `op`, which makes the same change to the member
+    /// list in the state machine.
     fn propose_change(
         &mut self,
         change: Change,
@@ -220,6 +245,7 @@ impl Core {
     ) -> Result<(), Held> {
         let context = op.map(|(caller, op)| self.own_command(0, caller, Op::Member(op)));
         let expected = expected.map_or(self.raft.status().membership_index, LogIndex);
+
         match self.raft.propose_membership(
             &[change],
             expected,
@@ -227,10 +253,12 @@ impl Core {
             &mut self.out,
         ) {
             Ok(_) => Ok(()),
+            // With an even number of voters, another leader must make this change (C11).
+            // `NotLeader` makes the calling member resend the call.
             Err(ChangeError::TransferFirst) if self.hand_over() => {
                 Err(Held::Refused(CallRefusal::NotLeader))
             }
-            Err(error) => Err(held(error)),
+            Err(error) => Err(held_by_raft(error)),
         }
     }
 
@@ -245,9 +273,9 @@ impl Core {
     }
 
     /// Returns whether a compare-and-set call requests a change that is already in effect.
-    fn is_in_force(&self, request: &MemberChange) -> bool {
+    fn is_in_effect(&self, change: &MemberChange) -> bool {
         let members = self.store().reader().members();
-        match request {
+        match change {
             MemberChange::Add {
                 id,
                 peer_urls,
@@ -277,52 +305,57 @@ impl Core {
 
     /// Runs etcd's strict reconfiguration check. Compare-and-set callers skip it because they do
     /// their own checks. Raft rejects a change that would lose the quorum in any case.
-    fn check_strict(&self, expected: Option<u64>, change: Strict) -> Result<(), Held> {
+    fn check_strict(&self, expected: Option<u64>, change: StrictChange) -> Result<(), Held> {
         if expected.is_some() || !self.config.strict_reconfig_check {
             return Ok(());
         }
+
         let members = self.store().reader().members();
         let voters: Vec<&Member> = members
             .members
             .values()
             .filter(|member| !member.learner)
             .collect();
+
         // A member can serve just before it has published its name, which etcd's never do.
         let has_started = |member: &&&Member| {
-            member.has_started()
-                || member.id == self.id()
-                || self.connected.contains_key(&member.id)
+            let id = MemberId(member.id);
+            member.has_started() || id == self.id() || self.connected.contains_key(&id)
         };
         let started = voters.iter().filter(has_started).count();
         let connected = voters
             .iter()
-            .filter(|member| self.is_connected(member.id))
+            .filter(|member| self.has_stable_connection(MemberId(member.id)))
             .count();
         let quorum = |voters: usize| voters / 2 + 1;
-        let few_started = match change {
-            Strict::Add { learner: true } => false,
-            Strict::Add { learner: false } => {
+
+        // The voters that have started must form a quorum after the change.
+        let too_few_started = match change {
+            StrictChange::Add { learner: true } => false,
+            StrictChange::Add { learner: false } => {
                 started < quorum(voters.len() + 1) && !(started == 1 && voters.len() == 1)
             }
-            Strict::RemoveVoter(id) => {
-                let others = voters.iter().filter(|member| member.id != id);
+            StrictChange::RemoveVoter(id) => {
+                let others = voters.iter().filter(|member| member.id != id.0);
                 let started = others.filter(has_started).count();
                 started < quorum(voters.len() - 1)
             }
-            Strict::Promote => started + 1 < quorum(voters.len() + 1),
+            StrictChange::Promote => started + 1 < quorum(voters.len() + 1),
         };
-        if few_started {
+        if too_few_started {
             return Err(Held::Refused(CallRefusal::NotEnoughStarted));
         }
+
+        // An addition or a removal also needs enough connected voters for the new quorum.
         let unhealthy = match change {
-            Strict::Add { .. } => voters.len() > 1 && connected < quorum(voters.len() + 1),
+            StrictChange::Add { .. } => voters.len() > 1 && connected < quorum(voters.len() + 1),
             // Removing a disconnected voter cannot break the active quorum. Here even a new
             // connection counts, because the other voters may depend on that member.
-            Strict::RemoveVoter(id) => {
+            StrictChange::RemoveVoter(id) => {
                 (id == self.id() || self.connected.contains_key(&id))
                     && connected.saturating_sub(1) < 1 + (voters.len() - 1) / 2
             }
-            Strict::Promote => false,
+            StrictChange::Promote => false,
         };
         if unhealthy {
             Err(Held::Refused(CallRefusal::Unhealthy))
@@ -332,7 +365,7 @@ impl Core {
     }
 
     /// Returns whether `id` is this member, or has been connected for `CONNECTION_AGE_MS_MIN`.
-    fn is_connected(&self, id: u64) -> bool {
+    fn has_stable_connection(&self, id: MemberId) -> bool {
         let old_enough = |since: &u64| since + CONNECTION_AGE_MS_MIN <= self.time.ms();
         id == self.id() || self.connected.get(&id).is_some_and(old_enough)
     }
@@ -349,7 +382,7 @@ pub fn refusal(error: &kv::Error) -> CallRefusal {
     }
 }
 
-fn held(error: ChangeError) -> Held {
+fn held_by_raft(error: ChangeError) -> Held {
     Held::Refused(match error {
         ChangeError::NotLeader(_) => CallRefusal::NotLeader,
         ChangeError::Transferring(_)

@@ -7,17 +7,23 @@
 
 use crate::core::Core;
 use crate::peer::PeerMessage;
-use quorate_raft::{LogIndex, mark};
+use quorate_raft::{LogIndex, MemberId, mark};
 use std::collections::{BTreeMap, VecDeque};
 
 /// How many recent entries keep their state digest, for comparison with peers that lag.
 const RECENT_MAX: usize = 4096;
 
+/// The digest of a peer's state after it has applied `index`.
+struct Question {
+    index: LogIndex,
+    digest: u64,
+}
+
 #[derive(Default)]
 pub struct Comparison {
     recent: VecDeque<(LogIndex, u64)>,
     /// Each peer's comparison request, held until this member has applied up to its index.
-    asked: BTreeMap<u64, (LogIndex, u64)>,
+    asked: BTreeMap<MemberId, Question>,
     /// When the next comparison starts, in ms.
     due_ms: u64,
 }
@@ -33,12 +39,12 @@ impl Comparison {
     }
 
     /// Keeps the earliest request of a peer, so that a member that lags reaches it.
-    pub fn ask(&mut self, by: u64, index: LogIndex, digest: u64) {
-        self.asked.entry(by).or_insert((index, digest));
+    pub fn ask(&mut self, by: MemberId, index: LogIndex, digest: u64) {
+        self.asked.entry(by).or_insert(Question { index, digest });
     }
 
     /// Drops a peer's request, because the peer may have restarted with other data.
-    pub fn forget(&mut self, peer: u64) {
+    pub fn forget(&mut self, peer: MemberId) {
         self.asked.remove(&peer);
     }
 
@@ -49,6 +55,7 @@ impl Comparison {
 }
 
 impl Core {
+    /// Answers the comparisons that this member has caught up with, and starts its own when due.
     pub(super) fn tick_comparison(&mut self) {
         if self.exchanging || self.is_repairing() {
             return;
@@ -59,9 +66,9 @@ impl Core {
         self.comparison.note(applied.index, digest);
 
         let asked = &mut self.comparison.asked;
-        let reached = asked.extract_if(.., |_, (index, _)| *index <= applied.index);
-        for (by, (index, theirs)) in Vec::from_iter(reached) {
-            self.answer_comparison(by, index, theirs);
+        let reached = asked.extract_if(.., |_, question| question.index <= applied.index);
+        for (by, question) in Vec::from_iter(reached) {
+            self.answer_comparison(by, question.index, question.digest);
         }
 
         if self.comparison.due_ms <= self.time.ms() && applied.term == self.raft.term() {
@@ -70,15 +77,13 @@ impl Core {
             self.comparison.due_ms = self.time.ms() + wanted_ms.min(usual_ms);
 
             let index = applied.index;
-            let peers = self.connected.keys();
-            let questions = peers.map(|peer| (*peer, PeerMessage::Compare { index, digest }));
-            self.effects.send.extend(questions);
+            self.broadcast(&PeerMessage::Compare { index, digest });
         }
     }
 
     /// Answers a peer's digest comparison. If the digest at `index` is no longer kept, this member
     /// sends its own latest digest instead, which the peer compares once it has caught up.
-    fn answer_comparison(&mut self, by: u64, index: LogIndex, theirs: u64) {
+    fn answer_comparison(&mut self, by: MemberId, index: LogIndex, theirs: u64) {
         let recent = &self.comparison.recent;
         let Ok(at) = recent.binary_search_by_key(&index, |(index, _)| *index) else {
             let index = self.applied().index;
@@ -86,12 +91,13 @@ impl Core {
             return self.send(by, PeerMessage::Compare { index, digest });
         };
 
-        let is_equal = recent[at].1 == theirs;
+        let (_, ours) = recent[at];
+        let is_equal = ours == theirs;
         self.send(by, PeerMessage::Compared { is_equal });
         self.compared(by, is_equal);
     }
 
-    pub(super) fn compared(&mut self, with: u64, is_equal: bool) {
+    pub(super) fn compared(&mut self, with: MemberId, is_equal: bool) {
         mark!("comparison: two members agree", is_equal);
         if !is_equal {
             self.dispute(with, "the two members' states differ after the same entry");

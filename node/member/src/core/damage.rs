@@ -22,6 +22,7 @@ impl Core {
             in_wal,
         ];
         let report = Vec::from_iter(parts.into_iter().flatten()).join(". Also, ");
+
         let is_out = self.is_repairing() || self.is_disputed();
         (!report.is_empty()).then(|| Damage {
             report,
@@ -31,6 +32,7 @@ impl Core {
         })
     }
 
+    /// Describes what a member under repair lacks. Without a leader, it adds the remedy.
     fn describe_repair(&self) -> Option<String> {
         self.repair.as_ref()?;
         let what = if self.raft.lacks_state() {
@@ -46,11 +48,12 @@ impl Core {
                 "entry {} of term {} is damaged in the write-ahead log ({})",
                 missing.entry.index,
                 missing.entry.term,
-                self.answers(|id| missing.lacking.contains(&MemberId(id)))
+                self.describe_responses(|id| missing.lacking.contains(&id))
             )
         } else {
             return Some("the write-ahead log is damaged, and is being repaired".to_owned());
         };
+
         Some(match self.raft.leader() {
             Some(_) => what,
             None if self.raft.lacks_state() => {
@@ -67,6 +70,7 @@ impl Core {
         })
     }
 
+    /// Describes the damage to the revision log. If a snapshot is needed, it adds the remedy.
     fn describe_history(&self, damage: &str, progress: &RepairProgress) -> String {
         if !progress.needs_snapshot {
             return format!("{damage}. The member is repairing it");
@@ -78,6 +82,7 @@ impl Core {
                  cannot be read, compact, and run `quorate snapshot export --format etcd`"
             );
         }
+
         let revisions = Vec::from_iter(progress.revisions.iter().map(u64::to_string)).join(", ");
         let what = match progress.values {
             1 => format!("The value of revision {revisions} is missing"),
@@ -95,17 +100,18 @@ impl Core {
         format!(
             "{damage}. {what} ({}). Start all members. If none has a copy, restore a backup, \
              {remedy}",
-            self.answers(|id| progress.lacking.contains(&id))
+            self.describe_responses(|id| progress.lacking.contains(&id))
         )
     }
 
-    fn answers(&self, lacks: impl Fn(u64) -> bool) -> String {
+    /// Lists the peers, each of which either `lacks` an intact copy or has not responded.
+    fn describe_responses(&self, lacks: impl Fn(MemberId) -> bool) -> String {
         // The damage may hide the entries that added the connected peers.
-        let mut peers = BTreeSet::from_iter(self.connected.keys().copied().map(MemberId));
+        let mut peers = BTreeSet::from_iter(self.connected.keys().copied());
         peers.extend(self.raft.membership().members());
         peers.remove(&self.raft.id());
 
-        let answers = Vec::from_iter(peers.into_iter().map(|id| match lacks(id.0) {
+        let answers = Vec::from_iter(peers.into_iter().map(|id| match lacks(id) {
             true => format!("member {id} has no intact copy"),
             false => format!("member {id} has not responded"),
         }));

@@ -26,37 +26,66 @@ const SLOW_LEADER_ELECTIONS: u64 = 10;
 /// The writes that wait for this member's disk.
 #[derive(Default)]
 pub struct Waits {
-    /// The writes to the WAL that are not durable, each with its start time and its memory.
-    unsynced: VecDeque<(PersistId, u64, usize)>,
+    unsynced: VecDeque<UnsyncedWrite>,
     unsynced_bytes: usize,
-    /// When the last write to the WAL completed, and how long it had waited.
-    completed: (u64, u64),
-    /// The revision log's durable index, and since when later records have been waiting for a sync.
-    history: (LogIndex, u64),
+    completed: CompletedWrite,
+    history: HistoryWait,
+}
+
+/// A write to the WAL that is not durable, with its start time and its memory.
+struct UnsyncedWrite {
+    id: PersistId,
+    since_ms: u64,
+    bytes: usize,
+}
+
+/// When the last write to the WAL completed, and how long it had waited.
+#[derive(Clone, Copy, Default)]
+struct CompletedWrite {
+    at_ms: u64,
+    waited_ms: u64,
+}
+
+/// The revision log's durable index, and since when later records have been waiting for a sync.
+#[derive(Default)]
+struct HistoryWait {
+    synced: LogIndex,
+    waiting_since_ms: u64,
 }
 
 impl Waits {
     pub fn begin(&mut self, writes: &[Persist], now_ms: u64) {
         for write in writes {
-            let entries = write.entries.iter();
-            let bytes = entries
+            let bytes = write
+                .entries
+                .iter()
                 .map(|entry| ENTRY_BYTES + entry.payload_bytes())
                 .sum();
-            self.unsynced.push_back((write.id, now_ms, bytes));
+            self.unsynced.push_back(UnsyncedWrite {
+                id: write.id,
+                since_ms: now_ms,
+                bytes,
+            });
             self.unsynced_bytes += bytes;
         }
     }
 
     pub fn complete(&mut self, up_to: PersistId, now_ms: u64) {
-        self.completed = (now_ms, self.wal_ms(now_ms));
-        while let Some((_, _, bytes)) = self.unsynced.pop_front_if(|(id, ..)| *id <= up_to) {
-            self.unsynced_bytes -= bytes;
+        self.completed = CompletedWrite {
+            at_ms: now_ms,
+            waited_ms: self.wal_ms(now_ms),
+        };
+        while let Some(write) = self.unsynced.pop_front_if(|write| write.id <= up_to) {
+            self.unsynced_bytes -= write.bytes;
         }
     }
 
     pub fn observe_history(&mut self, synced: LogIndex, has_work: bool, now_ms: u64) {
-        if !has_work || synced != self.history.0 {
-            self.history = (synced, now_ms);
+        if !has_work || synced != self.history.synced {
+            self.history = HistoryWait {
+                synced,
+                waiting_since_ms: now_ms,
+            };
         }
     }
 
@@ -71,15 +100,15 @@ impl Waits {
 
     /// Returns how long the WAL or the revision log has completed none of its pending writes.
     pub fn hung_ms(&self, now_ms: u64) -> u64 {
-        let history_ms = now_ms.saturating_sub(self.history.1 + HISTORY_GRACE_MS);
+        let history_ms = now_ms.saturating_sub(self.history.waiting_since_ms + HISTORY_GRACE_MS);
         self.wal_ms(now_ms)
-            .min(now_ms - self.completed.0)
+            .min(now_ms - self.completed.at_ms)
             .max(history_ms)
     }
 
     /// Returns the recent write latency. It stays high between two writes of a slow disk.
     pub fn recent_ms(&self, now_ms: u64) -> u64 {
-        let (at_ms, waited_ms) = self.completed;
+        let CompletedWrite { at_ms, waited_ms } = self.completed;
         let last_ms = if now_ms < at_ms + RECENT_MS {
             waited_ms
         } else {
@@ -91,7 +120,7 @@ impl Waits {
     fn wal_ms(&self, now_ms: u64) -> u64 {
         self.unsynced
             .front()
-            .map_or(0, |(_, since_ms, _)| now_ms - since_ms)
+            .map_or(0, |write| now_ms - write.since_ms)
     }
 }
 
@@ -146,16 +175,20 @@ impl Policy {
         let others_ms = seen
             .others_wait_ms
             .filter(|ms| !is_stalled(*ms, election_ms));
-        let is_slow = others_ms.is_some_and(|ms| seen.wait_ms >= SLOW_MS.max(SLOW_FACTOR * ms));
-        self.slow_since_ms = is_slow.then(|| self.slow_since_ms.unwrap_or(now_ms));
+        let is_slow_now = others_ms.is_some_and(|ms| seen.wait_ms >= SLOW_MS.max(SLOW_FACTOR * ms));
+        self.slow_since_ms = is_slow_now.then(|| self.slow_since_ms.unwrap_or(now_ms));
         let slow_ms = self.slow_since_ms.map_or(0, |since_ms| now_ms - since_ms);
-        let has_hung = |part: u64| timeout_ms > 0 && seen.hung_ms >= timeout_ms / part;
+
+        let has_hung = |divisor: u64| timeout_ms > 0 && seen.hung_ms >= timeout_ms / divisor;
+
         // The peers' disk reports lag, so the disk must stay slow for an election timeout.
         let is_slow = slow_ms >= election_ms;
         let is_dispensable = is_slow && is_stalled(seen.wait_ms, election_ms);
+        // Once clients are being sent away, that continues until the disk is no longer dispensable.
         self.sheds_clients =
             is_dispensable && (self.sheds_clients || seen.percent_full >= 75 || has_hung(2));
-        let is_due = seen.percent_full >= 50 || slow_ms >= SLOW_LEADER_ELECTIONS * election_ms;
+        let is_transfer_due =
+            seen.percent_full >= 50 || slow_ms >= SLOW_LEADER_ELECTIONS * election_ms;
 
         // Volumes of one size fill up together, so wait for the peers' next reports here too.
         self.full_since_ms = (seen.is_only_full_one).then(|| self.full_since_ms.unwrap_or(now_ms));
@@ -165,7 +198,7 @@ impl Policy {
         Decision {
             is_dispensable,
             is_full,
-            hands_over: is_slow && is_due || self.sheds_clients,
+            hands_over: is_slow && is_transfer_due || self.sheds_clients,
             sheds_clients: self.sheds_clients || is_stuck,
             exits: has_hung(1),
         }

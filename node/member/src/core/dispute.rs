@@ -7,7 +7,7 @@
 //! If neither keeps a quorum, both wait and record nothing, so that either can start a new epoch.
 
 use crate::core::Core;
-use crate::core::serving::hold;
+use crate::core::serving::track_since;
 use crate::peer::PeerMessage;
 use quorate_raft::{Envelope, MemberId, quorum};
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ const OUTVOTED_ELECTIONS: u64 = 3;
 #[derive(Default)]
 pub struct Dispute {
     /// The peers whose history differs.
-    differing: BTreeSet<u64>,
+    differing: BTreeSet<MemberId>,
     /// Whether no quorum has confirmed a read since the last of them was found.
     is_open: bool,
     outvoted_since_ms: Option<u64>,
@@ -33,25 +33,25 @@ impl Dispute {
 
 impl Core {
     /// Records that a peer has another history, and stops following it.
-    pub(super) fn dispute(&mut self, peer: u64, why: &str) {
+    pub(super) fn dispute(&mut self, peer: MemberId, why: &str) {
         if !self.dispute.differing.insert(peer) {
             return;
         }
 
         tracing::error!(
-            peer = %MemberId(peer),
+            %peer,
             why,
             "this member and a peer have different histories. The one without a quorum stops. Keep \
              its data directory, which may have the only copy of acknowledged writes"
         );
         self.dispute.is_open = true;
-        self.raft.forget_leader(MemberId(peer), &mut self.out);
+        self.raft.forget_leader(peer, &mut self.out);
     }
 
     /// Starts a dispute if `envelope` is from a leader that lacks an entry which is committed here.
     /// Reminds any sender with another history of that, because a new connection makes it forget.
     pub(super) fn check_senders_history(&mut self, envelope: &Envelope) {
-        let peer = envelope.from.0;
+        let peer = envelope.from;
         if self.raft.contradicts_commit(envelope) {
             self.dispute(
                 peer,
@@ -66,12 +66,12 @@ impl Core {
 
     /// Compares again with a peer that has connected, because it may have restarted with other
     /// data.
-    pub fn peer_connected(&mut self, peer: u64) {
+    pub fn peer_connected(&mut self, peer: MemberId) {
         self.dispute.differing.remove(&peer);
         self.comparison.forget(peer);
     }
 
-    pub(super) fn differs_from(&self, peer: u64) -> bool {
+    pub(super) fn differs_from(&self, peer: MemberId) -> bool {
         self.dispute.differing.contains(&peer)
     }
 
@@ -82,8 +82,8 @@ impl Core {
 
     pub(super) fn tick_dispute(&mut self) {
         let membership = self.raft.membership();
-        let has_quorum = |MemberId(id)| self.serving_report_of(id).is_some_and(|it| it.has_quorum);
-        let differing = self.dispute.differing.iter().copied().map(MemberId);
+        let has_quorum = |id| self.serving_report_of(id).is_some_and(|it| it.has_quorum);
+        let differing = self.dispute.differing.iter().copied();
         let rivals = Vec::from_iter(differing.filter(|peer| has_quorum(*peer)));
 
         // An image from before the cluster grew has a quorum too, but among fewer voters. So one
@@ -93,7 +93,7 @@ impl Core {
         let is_outvoted = !rivals.is_empty() && (knows_fewer || is_left_out);
 
         let now_ms = self.time.ms();
-        hold(&mut self.dispute.outvoted_since_ms, is_outvoted, now_ms);
+        track_since(&mut self.dispute.outvoted_since_ms, is_outvoted, now_ms);
     }
 
     /// Returns whether this member must stop for good, because a quorum has another history.

@@ -58,21 +58,25 @@ impl OwnProposals {
 
 impl Core {
     /// Promotes a learner that was added to become a voter, once it has caught up.
-    pub(super) fn promote_late_voter(&mut self) {
+    pub(super) fn promote_intended_voter(&mut self) {
         if !self.leads() || self.calls.active.is_some() || !self.calls.queue.is_empty() {
             return;
         }
-        let Some(late) = self.members.iter().find(|member| member.becomes_voter) else {
+        let Some(learner) = self.members.iter().find(|member| member.becomes_voter) else {
             return;
         };
+
+        // In a short log, even a learner that has never connected lags by only a few entries. So it
+        // must also have acknowledged one.
         let status = self.raft.status();
         let has_caught_up = status.peers.iter().any(|peer| {
-            peer.id.0 == late.id
+            peer.id.0 == learner.id
                 && peer.matched > LogIndex(0)
                 && peer.matched.0 + PROMOTE_LAG_MAX >= status.commit.0
         });
+
         if has_caught_up {
-            let id = late.id;
+            let id = learner.id;
             let expected = None;
             self.calls.queue.push_back(Requested {
                 origin: Origin::Intent,
@@ -92,6 +96,7 @@ impl Core {
         let attempt = Some((self.raft.term(), last_ms));
         let is_due = now_ms + CLOCK_TOLERANCE_MS < last_ms && self.own.corrected != attempt;
         let is_supported = self.store.feature_level() >= FeatureLevel::TIMESTAMPS;
+
         if is_due && is_supported && self.leads() && self.append_own(Op::CorrectTime) {
             self.own.corrected = attempt;
         }
@@ -106,6 +111,7 @@ impl Core {
         {
             return;
         }
+
         let known = self.store.reader().revision().0;
         let now_ms = self.time.unix_ms();
         let first = first_revision(Predecessor::Lost(known), now_ms);
@@ -115,6 +121,7 @@ impl Core {
             revision: Revision(first + 1),
             physical: false,
         };
+
         if self.append_own(Op::RaiseRevision(Revision(first)))
             && self.append_own(Op::Compact(compact))
         {
@@ -137,7 +144,7 @@ impl Core {
     }
 
     /// Proposes this member's name and client URLs if they need to be published.
-    pub(super) fn propose_own(&mut self) {
+    pub(super) fn publish_name_and_urls(&mut self) {
         // A proposal that has expired or was rejected is retried.
         self.own
             .publishing
@@ -145,7 +152,8 @@ impl Core {
         if self.own.publishing.is_some() || self.raft.leader().is_none() || self.stopping {
             return;
         }
-        let id = self.id();
+
+        let id = self.id().0;
         let name = &self.config.name;
         let urls = &self.config.client_urls;
         match self.members.iter().find(|member| member.id == id) {
@@ -153,9 +161,11 @@ impl Core {
             // During a repair, publish even if nothing changed. Applying this member's own entry
             // proves that the repair is complete.
             Some(_) | None if self.wants_proof() => {}
+            // A store that version 0.2.0 has restored needs a command to raise its revision.
             Some(_) if self.store.pending_leap() == Some(PendingLeap::AtFirstCommand) => {}
             Some(_) | None => return,
         }
+
         let op = MemberOp::Publish {
             id,
             name: name.clone(),

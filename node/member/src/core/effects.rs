@@ -2,7 +2,7 @@
 
 use crate::peer::PeerMessage;
 use quorate_base::feature_level::FeatureLevel;
-use quorate_raft::{EntryId, LoadWanted, LogIndex, Persist, SnapshotWanted};
+use quorate_raft::{EntryId, LoadWanted, LogIndex, MemberId, Persist, SnapshotWanted};
 
 /// The I/O that the core requests from the driver, in an order in which it may be carried out.
 #[derive(Default)]
@@ -10,12 +10,12 @@ pub struct Effects {
     /// The writes to make durable. The driver reports completion with [`super::Core::persisted`].
     pub persist: Vec<Persist>,
     /// The messages to send. None of them has to wait for `persist`.
-    pub send: Vec<(u64, PeerMessage)>,
+    pub send: Vec<(MemberId, PeerMessage)>,
     pub snapshots: Vec<SnapshotWanted>,
     /// The snapshots that peers have requested because their revision logs are damaged.
     pub histories: Vec<SnapshotWanted>,
     /// The requests for values that peers have sent, and their responses to ours.
-    pub values: Vec<(u64, PeerMessage)>,
+    pub values: Vec<(MemberId, PeerMessage)>,
     /// The entries to read from the WAL. The driver passes them to [`super::Core::loaded`].
     pub loads: Vec<LoadWanted>,
     pub release: Option<Release>,

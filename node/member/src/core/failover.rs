@@ -88,6 +88,8 @@ impl Failover {
 
     /// Returns whether to start a pre-vote now.
     fn is_due(&mut self, term: Term, now_us: u64) -> bool {
+        // A new term means that a vote has started. It gets time to finish, and the next one gets
+        // twice as long.
         if term > self.term {
             self.postpone(now_us);
             self.term = term;
@@ -96,6 +98,7 @@ impl Failover {
                 self.patience_us *= 2;
             }
         }
+
         let is_due = self.due_us.is_some_and(|due_us| due_us <= now_us);
         if is_due {
             self.postpone(now_us);
@@ -106,8 +109,8 @@ impl Failover {
 
 impl Core {
     /// Starts a failover if `peer`, whose process has probably exited, is the leader.
-    pub(super) fn peer_down(&mut self, peer: u64) {
-        if self.raft.leader() == Some(MemberId(peer)) {
+    pub(super) fn peer_down(&mut self, peer: MemberId) {
+        if self.raft.leader() == Some(peer) {
             self.exited_leader = self.raft.leader();
             self.replace_exited_leader();
         }
@@ -147,14 +150,17 @@ impl Core {
         if self.exchanging || !self.raft.forget_leader(leader, &mut self.out) {
             return false;
         }
-        let is_before =
-            |id: &MemberId| id.0 < self.id() && *id != leader && self.connected.contains_key(&id.0);
+
+        // The connected voters take turns, starting with the lowest ID.
+        let campaigns_earlier =
+            |id: &MemberId| *id < self.id() && *id != leader && self.connected.contains_key(id);
         let rank = self
             .raft
             .membership()
             .all_voters()
-            .filter(is_before)
+            .filter(campaigns_earlier)
             .count() as u64;
+
         let heartbeat_us = 1000 * TICKS_PER_HEARTBEAT * self.config.tick_ms;
         self.failover = Some(Failover::new(
             rank,
@@ -174,16 +180,16 @@ impl Core {
         };
         let ours = self.raft.last();
         let now_us = self.time.us();
-        let is_asking = self.raft.role() == RoleKind::PreCandidate;
+        let is_pre_candidate = self.raft.role() == RoleKind::PreCandidate;
 
         if last < ours {
             if let Some(failover) = &mut self.failover {
                 mark!("failover: the candidate lacks entries");
                 failover.overtake(now_us);
             }
-        } else if last > ours || envelope.from < self.raft.id() || !is_asking {
+        } else if last > ours || envelope.from < self.raft.id() || !is_pre_candidate {
             // If both candidates continued, each would vote for itself and split the vote.
-            mark!("failover: yields to another candidate", is_asking);
+            mark!("failover: yields to another candidate", is_pre_candidate);
             self.raft.withdraw(&mut self.out);
             if let Some(failover) = &mut self.failover {
                 failover.postpone(now_us);
@@ -199,6 +205,7 @@ impl Core {
             RoleChange::CampaignRequested => ElectionCause::Request,
             _ => self.election_cause,
         };
+
         match role {
             RoleKind::PreCandidate => self.counts.campaigns += 1,
             RoleKind::Leader => self.counts.election_won = Some(self.election_cause),
@@ -206,11 +213,14 @@ impl Core {
         }
     }
 
+    /// Starts or ends a failover, and campaigns when it is this member's turn.
     pub(super) fn advance_failover(&mut self) {
         self.replace_exited_leader();
         self.replace_removed_leader();
+
         let is_over = self.raft.leader().is_some() || self.exchanging || self.stopping;
         self.failover.take_if(|_| is_over);
+
         let term = self.raft.term();
         let now_us = self.time.us();
         if (self.failover.as_mut()).is_some_and(|failover| failover.is_due(term, now_us)) {

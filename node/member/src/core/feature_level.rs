@@ -8,11 +8,11 @@
 
 use crate::core::Core;
 use crate::core::input::AdminReply;
-use crate::peer::{Capabilities, PeerMessage};
+use crate::peer::{Capabilities, PeerMessage, Protocol};
 use crate::types::{AdminError, RequestError, Versions};
 use quorate_base::feature_level::FeatureLevel;
 use quorate_kv::Op;
-use quorate_raft::{Term, mark};
+use quorate_raft::{MemberId, Term, mark};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -25,10 +25,11 @@ struct Candidate {
 
 pub struct FeatureLevels {
     current: FeatureLevel,
-    /// The capabilities of this member, and of each peer on its latest connection.
+    /// The capabilities of this member, and of each peer on its latest connection. The keys are
+    /// plain member IDs, because [`Versions`] shares the map with other crates.
     members: Arc<BTreeMap<u64, Capabilities>>,
     /// The protocol of each connected peer, which a damaged log may not list as a member.
-    protocols: BTreeMap<u64, u32>,
+    protocols: BTreeMap<MemberId, Protocol>,
     candidate: Option<Candidate>,
     /// This process has created the cluster and has seen no older version, so there is nothing to
     /// roll back to.
@@ -78,15 +79,18 @@ impl FeatureLevels {
 
 impl Core {
     /// Records the capabilities of the connected peers.
-    pub fn set_capabilities(&mut self, connected: impl Iterator<Item = (u64, Capabilities)>) {
+    pub fn set_capabilities(&mut self, connected: impl Iterator<Item = (MemberId, Capabilities)>) {
         let connected = Vec::from_iter(connected);
-        let protocols = connected.iter().map(|(id, theirs)| (*id, theirs.protocol));
+        let protocols = connected
+            .iter()
+            .map(|(id, theirs)| (*id, Protocol(theirs.protocol)));
         self.levels.protocols = protocols.collect();
 
         let ours = &self.config.capabilities;
         let mut known = BTreeMap::clone(&self.levels.members);
-        known.extend(connected.into_iter().chain([(self.id(), ours.clone())]));
-        known.retain(|id, _| *id == self.id() || self.member_ids().any(|it| it == *id));
+        known.extend(connected.into_iter().map(|(id, theirs)| (id.0, theirs)));
+        known.insert(self.id().0, ours.clone());
+        known.retain(|id, _| *id == self.id().0 || self.member_ids().any(|member| member.0 == *id));
         self.levels.is_new_cluster &= known.values().all(|it| it.max_level >= ours.max_level);
         if known != *self.levels.members {
             self.levels.members = Arc::new(known);
@@ -94,21 +98,20 @@ impl Core {
     }
 
     /// Returns the capabilities of a member, or `None` if it has not been connected yet.
-    fn capabilities(&self, id: u64) -> Option<&Capabilities> {
-        self.levels.members.get(&id)
+    fn capabilities(&self, id: MemberId) -> Option<&Capabilities> {
+        self.levels.members.get(&id.0)
     }
 
-    /// Sends a message that needs protocol 6. An older peer would close the connection.
-    pub(super) fn send_if_understood(&mut self, to: u64, message: PeerMessage) {
-        if self.speaks(to, 6) {
-            self.send(to, message);
-        }
+    /// Returns the protocol of a connected peer. Any other may return as an older version.
+    pub(super) fn protocol_of(&self, peer: MemberId) -> Option<Protocol> {
+        let protocol = self.levels.protocols.get(&peer).copied();
+        protocol.filter(|_| self.connected.contains_key(&peer))
     }
 
     /// Returns whether a peer is connected with this protocol or a later one.
-    pub(super) fn speaks(&self, peer: u64, protocol: u32) -> bool {
-        let theirs = self.levels.protocols.get(&peer);
-        self.connected.contains_key(&peer) && theirs.is_some_and(|theirs| *theirs >= protocol)
+    pub(super) fn supports(&self, peer: MemberId, protocol: Protocol) -> bool {
+        self.protocol_of(peer)
+            .is_some_and(|theirs| theirs >= protocol)
     }
 
     pub(super) fn versions(&self) -> Versions {
@@ -148,36 +151,43 @@ impl Core {
     }
 
     pub(super) fn tick_feature_level(&mut self, timeout_ms: u64, timeout: &RequestError) {
+        // A member that has not been connected yet counts as supporting only the current level.
         let current = self.levels.current;
         let supported = self
             .member_ids()
             .map(|id| self.capabilities(id).map_or(current, |peer| peer.max_level));
         self.levels
             .observe(supported.min().unwrap_or(current), self.time.ms());
+
         self.answer_level_requests(timeout_ms, timeout);
+
         let is_requested = std::mem::take(&mut self.levels.is_requested);
         let Some(Candidate { level, .. }) = self.levels.candidate else {
             return;
         };
+
+        // A user's request skips the rollback window. A follower passes it to the leader on each
+        // tick, until the request completes.
         let is_wanted = !self.levels.waiting.is_empty();
         if self.leads() {
             if is_wanted || is_requested || self.rollback_window_left_ms() == Some(0) {
                 self.propose_feature_level(level);
             }
         } else if let Some(leader) = self.raft.leader().filter(|_| is_wanted) {
-            self.send(leader.0, PeerMessage::RaiseFeatureLevel);
+            self.send(leader, PeerMessage::RaiseFeatureLevel);
         }
     }
 
     /// Returns the voters and learners of the latest membership in the log.
-    fn member_ids(&self) -> impl Iterator<Item = u64> {
-        self.raft.membership().members().map(|id| id.0)
+    fn member_ids(&self) -> impl Iterator<Item = MemberId> {
+        self.raft.membership().members()
     }
 
     fn answer_level_requests(&mut self, timeout_ms: u64, timeout: &RequestError) {
         if self.levels.waiting.is_empty() {
             return;
         }
+
         let outcome = self.level_request_outcome();
         let now_ms = self.time.ms();
         let is_over =
@@ -193,6 +203,7 @@ impl Core {
 
     /// Returns the result of a request to raise the feature level, or `None` while it is pending.
     fn level_request_outcome(&self) -> Option<Result<(), AdminError>> {
+        // The request succeeds once no known member supports a higher level.
         let current = self.levels.current;
         let highest = self
             .member_ids()
@@ -202,22 +213,24 @@ impl Core {
         if highest? <= current {
             return Some(Ok(()));
         }
+
+        // Otherwise it fails if a member prevents the raise, and waits if none does.
         let own_version = &self.config.capabilities.version;
         let obstacle = self.member_ids().find_map(|id| {
             let is_connected = id == self.id() || self.connected.contains_key(&id);
             let why = match self.capabilities(id).filter(|_| is_connected) {
                 None => "is not connected. Start it, or remove it from the cluster".to_owned(),
-                Some(it) if it.max_level <= current && it.version == *own_version => {
+                Some(theirs) if theirs.max_level <= current && theirs.version == *own_version => {
                     "was started with --max-feature-level. Restart it without that flag".to_owned()
                 }
-                Some(it) if it.max_level <= current => format!(
+                Some(theirs) if theirs.max_level <= current => format!(
                     "runs version {} and supports levels up to {}. Upgrade it",
-                    it.version, it.max_level
+                    theirs.version, theirs.max_level
                 ),
                 Some(_) => return None,
             };
             Some(format!(
-                "the feature level cannot rise above {current}, because member {id:x} {why}"
+                "the feature level cannot rise above {current}, because member {id} {why}"
             ))
         });
         obstacle.map(|why| Err(AdminError::FeatureLevel(why)))
@@ -228,14 +241,15 @@ impl Core {
         if self.levels.proposed == attempt {
             return;
         }
+
         // Do not raise the level while a member is down: it may return with an older version.
         let recent_ticks = self.config.election_ms / self.config.tick_ms;
         let peers = self.raft.status().peers;
-        let is_in_contact = |id: u64| {
-            let peer = peers.iter().find(|peer| peer.id.0 == id);
+        let is_in_contact = |id: MemberId| {
+            let peer = peers.iter().find(|peer| peer.id == id);
             let silent_ticks = peer.and_then(|peer| peer.silent_ticks);
             self.connected.contains_key(&id)
-                && silent_ticks.is_some_and(|it| u64::from(it) < recent_ticks)
+                && silent_ticks.is_some_and(|ticks| u64::from(ticks) < recent_ticks)
         };
         if !self
             .member_ids()
@@ -243,6 +257,7 @@ impl Core {
         {
             return;
         }
+
         // After an error, the next tick tries again.
         if self.append_own(Op::RaiseFeatureLevel(level)) {
             mark!("feature level: proposed");

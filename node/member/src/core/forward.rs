@@ -11,7 +11,7 @@
 use crate::core::Core;
 use crate::core::proposals::ForwardedProposal;
 use crate::core::tickets::Accepted;
-use crate::peer::{ForwardRefusal, PeerMessage};
+use crate::peer::{ForwardRefusal, PeerMessage, Ticket};
 use crate::types::RequestError;
 use quorate_kv::command::stamp;
 use quorate_raft::{MemberId, ProposeError, Term, mark};
@@ -23,71 +23,81 @@ const PROPOSE_BYTES_MAX: usize = 4 << 20;
 
 impl Core {
     /// Queues the proposals that a follower has forwarded for `term`, or rejects them.
-    pub(super) fn take_forward(&mut self, from: u64, term: Term, commands: Vec<(u64, Arc<[u8]>)>) {
-        self.tell_commits_at_once(from, self.config.tick_ms);
+    pub(super) fn receive_forward(
+        &mut self,
+        from: MemberId,
+        term: Term,
+        commands: Vec<(Ticket, Arc<[u8]>)>,
+    ) {
+        // The follower's clients now wait for a commit, so it must learn of commits without delay.
+        self.announce_commits_eagerly(from, self.config.tick_ms);
+
         let leads = self.leads_in(term);
         let has_room = self.forwarded.has_room(self.config.limits.peer_bytes / 2);
         if leads && !self.is_overloaded() && has_room {
-            for (counter, mut command) in commands {
-                if !self.accepted_from(from).accept(counter) {
+            for (ticket, mut command) in commands {
+                // The follower may have resent this command already, with a new ticket.
+                if !self.accepted_from(from).accept(ticket) {
                     mark!("proposal: arrives after it was rejected as lost");
                     continue;
                 }
+
                 stamp(&mut command, self.time.stamp_ms());
                 self.forwarded.push(ForwardedProposal {
                     from,
                     term,
-                    counter,
+                    ticket,
                     command,
                 });
             }
             return;
         }
+
         let why = if leads {
             ForwardRefusal::Busy
         } else {
             ForwardRefusal::NotLeader
         };
-        let counters = commands.into_iter().map(|(counter, _)| counter).collect();
-        self.refuse_forward(from, term, why, counters);
+        let tickets = commands.into_iter().map(|(ticket, _)| ticket).collect();
+        self.refuse_forward(from, term, why, tickets);
     }
 
     /// Returns the tickets that this leader has accepted from a follower in its current term.
-    fn accepted_from(&mut self, follower: u64) -> &mut Accepted {
-        let (term, accepted) = &mut self.accepted;
-        if std::mem::replace(term, self.raft.term()) != self.raft.term() {
-            accepted.clear();
-        }
-        accepted.entry(follower).or_default()
+    fn accepted_from(&mut self, follower: MemberId) -> &mut Accepted {
+        self.accepted.of(follower, self.raft.term())
     }
 
     /// Asks the leader about the forwarded proposals that have had no result for a while.
     pub(super) fn check_forwarded(&mut self) {
-        self.tickets.prune(|it| self.proposals.contains(it));
+        self.tickets
+            .prune(|counter| self.proposals.contains(counter));
+
         let term = self.raft.term();
         let wait_ms = self.config.election_ms / 4;
-        if let Some((first, last)) = self.tickets.overdue(term, wait_ms, self.time.ms())
-            && let Some(leader) = self.raft.leader().filter(|it| self.speaks(it.0, 7))
+        if let Some(overdue) = self.tickets.overdue(term, wait_ms, self.time.ms())
+            && let Some(leader) = self.raft.leader()
         {
-            self.send(leader.0, PeerMessage::CheckForwards { term, first, last });
+            let (first, last) = overdue.into_inner();
+            self.send(leader, PeerMessage::CheckForwards { term, first, last });
         }
     }
 
     /// Rejects the tickets from `first` to `last` that have not arrived. Only the process that has
     /// led `term` from its start knows them.
-    pub(super) fn reject_lost(&mut self, from: u64, term: Term, first: u64, last: u64) {
+    pub(super) fn reject_lost(&mut self, from: MemberId, term: Term, first: Ticket, last: Ticket) {
         if !self.leads_in(term) {
             return;
         }
-        let lost = self.accepted_from(from).check(first, last);
-        if !lost.is_empty() {
-            self.refuse_forward(from, term, ForwardRefusal::Lost, lost);
+        let lost_tickets = self.accepted_from(from).check(first, last);
+        if !lost_tickets.is_empty() {
+            self.refuse_forward(from, term, ForwardRefusal::Lost, lost_tickets);
         }
     }
 
-    pub(super) fn tell_commits_at_once(&mut self, follower: u64, for_ms: u64) {
+    /// Exempts a follower from delayed commit notifications for the next `for_ms`.
+    pub(super) fn announce_commits_eagerly(&mut self, follower: MemberId, for_ms: u64) {
         self.announcing
-            .tell_at_once(follower, self.time.us(), for_ms * 1000);
+            .announce_eagerly(follower, self.time.us(), for_ms * 1000);
     }
 
     pub(super) fn leads_in(&self, term: Term) -> bool {
@@ -103,14 +113,18 @@ impl Core {
         }
     }
 
+    /// Handles the leader's rejection of forwarded proposals. None of them has reached the log, so
+    /// each one is either queued again or fails definitely.
     pub(super) fn forward_refused(
         &mut self,
-        leader: u64,
+        leader: MemberId,
         term: Term,
         why: ForwardRefusal,
-        tickets: Vec<u64>,
+        tickets: Vec<Ticket>,
     ) {
+        // A ticket is redeemed only once, so a late rejection cannot affect a resent proposal.
         let counters = self.tickets.redeem(tickets);
+
         let error = match why {
             ForwardRefusal::Lost => {
                 mark!("proposal: lost and sent again", !counters.is_empty());
@@ -126,7 +140,7 @@ impl Core {
             ForwardRefusal::NoSpace => RequestError::NoSpace,
             ForwardRefusal::Inadmissible => {
                 tracing::error!(
-                    leader = %MemberId(leader),
+                    %leader,
                     refused = counters.len(),
                     "the leader could not decode requests from this member and did not propose \
                      them: one of the two members runs a different version or is faulty"
@@ -134,6 +148,7 @@ impl Core {
                 RequestError::TooManyRequests
             }
         };
+
         mark!("proposal: the leader has no room");
         self.proposals.refuse(counters, term, &error);
     }
@@ -141,21 +156,15 @@ impl Core {
     /// Notifies a follower that the commands with these tickets were not proposed.
     pub(super) fn refuse_forward(
         &mut self,
-        to: u64,
+        to: MemberId,
         term: Term,
         why: ForwardRefusal,
-        counters: Vec<u64>,
+        tickets: Vec<Ticket>,
     ) {
-        self.send(
-            to,
-            PeerMessage::ForwardRefused {
-                term,
-                why,
-                counters,
-            },
-        );
+        self.send(to, PeerMessage::ForwardRefused { term, why, tickets });
     }
 
+    /// Appends the forwarded proposals to this leader's log, and then its own.
     pub(super) fn propose_batch(&mut self) {
         let before = self.raft.last();
         self.propose_forwarded();
@@ -165,14 +174,17 @@ impl Core {
         }
     }
 
+    /// Appends this leader's own proposals in batches, until Raft accepts no more.
     pub(super) fn propose_unsent(&mut self) {
         while self.proposals.has_unsent() {
+            // The batch is empty if the callers of all unsent proposals have left.
             let batch = self
                 .proposals
                 .unsent(PROPOSE_BYTES_MAX, Some(self.time.stamp_ms()));
             if batch.is_empty() {
                 return;
             }
+
             let (counters, mut commands): (Vec<u64>, Vec<Arc<[u8]>>) = batch.into_iter().unzip();
             match self.raft.propose(&mut commands, &mut self.out) {
                 Ok(_) => {
@@ -191,6 +203,7 @@ impl Core {
         }
     }
 
+    /// Appends the followers' proposals in batches, until Raft accepts no more.
     pub(super) fn propose_forwarded(&mut self) {
         // A member that is reelected must not propose commands meant for its earlier term, because
         // their sender may have resent them.
@@ -198,6 +211,7 @@ impl Core {
         if !self.forwarded.are_for(term) {
             return self.refuse_forwarded();
         }
+
         while !self.forwarded.is_empty() {
             let mut commands = self.forwarded.front(PROPOSE_BYTES_MAX);
             let count = commands.len();
@@ -217,17 +231,20 @@ impl Core {
         }
     }
 
+    /// Rejects all queued proposals of followers, which then send them to the next leader.
     pub(super) fn refuse_forwarded(&mut self) {
-        let mut refused: BTreeMap<(u64, Term), Vec<u64>> = BTreeMap::new();
+        let mut refused: BTreeMap<(MemberId, Term), Vec<Ticket>> = BTreeMap::new();
         while let Some(forwarded) = self.forwarded.pop() {
-            let counters = refused.entry((forwarded.from, forwarded.term)).or_default();
-            counters.push(forwarded.counter);
+            let tickets = refused.entry((forwarded.from, forwarded.term)).or_default();
+            tickets.push(forwarded.ticket);
         }
-        for ((from, term), counters) in refused {
-            self.refuse_forward(from, term, ForwardRefusal::NotLeader, counters);
+
+        for ((from, term), tickets) in refused {
+            self.refuse_forward(from, term, ForwardRefusal::NotLeader, tickets);
         }
     }
 
+    /// Sends this follower's unsent proposals to the leader, in batches.
     pub(super) fn forward_unsent(&mut self) {
         let Some(leader) = self.raft.leader() else {
             return;
@@ -236,17 +253,23 @@ impl Core {
         if self.leader.is_rejecting(term) {
             return;
         }
-        while self.proposals.has_unsent() && self.connected.contains_key(&leader.0) {
-            let mut commands = self.proposals.unsent(PROPOSE_BYTES_MAX, None);
-            if commands.is_empty() {
+
+        while self.proposals.has_unsent() && self.connected.contains_key(&leader) {
+            let batch = self.proposals.unsent(PROPOSE_BYTES_MAX, None);
+            if batch.is_empty() {
                 return;
             }
-            let counters = commands.iter().map(|(counter, _)| *counter);
+
+            let counters = batch.iter().map(|(counter, _)| *counter);
             self.proposals.mark_sent(counters, term);
-            for (counter, _) in &mut commands {
-                *counter = self.tickets.issue(*counter, term);
-            }
-            self.send(leader.0, PeerMessage::Forward { term, commands });
+
+            // In the message, a new ticket replaces each counter. The leader can then tell this
+            // copy of a proposal from one that is sent later.
+            let commands = batch
+                .into_iter()
+                .map(|(counter, command)| (self.tickets.issue(counter, term), command))
+                .collect();
+            self.send(leader, PeerMessage::Forward { term, commands });
         }
     }
 }

@@ -11,7 +11,7 @@
 //! a snapshot.
 
 use crate::core::Core;
-use crate::peer::PeerMessage;
+use crate::peer::{PeerMessage, Protocol};
 use crate::types::CanStop;
 use quorate_kv::{Alarm, AlarmKind};
 use quorate_raft::{EntryId, LogIndex, MemberId, SnapshotWanted, mark};
@@ -31,7 +31,7 @@ pub struct RepairProgress {
     pub values: usize,
     pub revisions: BTreeSet<u64>,
     /// The peers that have none of those values.
-    pub lacking: BTreeSet<u64>,
+    pub lacking: BTreeSet<MemberId>,
     /// Whether the active segment is damaged, and the WAL has its entries.
     pub can_rebuild: bool,
     /// Whether the active segment is damaged, and the WAL lacks some of its entries.
@@ -51,10 +51,13 @@ pub struct Healing {
 }
 
 impl Core {
+    /// Tracks the repair of the revision log, and asks for a snapshot if nothing else can repair
+    /// it. The driver calls this on each tick, with the progress of its own repair.
     pub fn maybe_heal(&mut self, progress: RepairProgress) {
         if self.exchanging {
             return;
         }
+
         let Some(damage) = self.store().reader().damage() else {
             if self.healing.take().is_some() {
                 mark!("history: replaced while running");
@@ -62,11 +65,13 @@ impl Core {
             }
             return;
         };
+
         let now_ms = self.time.ms();
         let is_alone = self.is_only_voter();
         let has_source = self.leads() || self.intact_leader().is_some();
         // A rebuild waits for the repair of the WAL, and that repair can wait for an entry.
         let is_rebuild_too_late = self.is_repairing() && self.waits_for_value();
+
         let healing = self.healing.get_or_insert(Healing {
             ask_ms: now_ms,
             pause_ms: ASK_MS_MIN,
@@ -77,6 +82,7 @@ impl Core {
         healing.damage = damage;
         healing.progress = progress;
         healing.progress.needs_snapshot |= healing.progress.can_rebuild && is_rebuild_too_late;
+
         if !healing.progress.needs_snapshot {
             return;
         }
@@ -85,6 +91,8 @@ impl Core {
         }
         healing.ask_ms = now_ms + healing.pause_ms;
         healing.pause_ms = (healing.pause_ms * 2).min(ASK_MS_MAX);
+
+        // Only a leader sends snapshots, so a damaged leader must become a follower first.
         if self.leads() {
             mark!("history: damaged on the leader");
             self.hand_over_to_intact();
@@ -98,7 +106,7 @@ impl Core {
     }
 
     /// Returns whether a peer reports that it is under repair, or has a damaged revision log.
-    pub(super) fn is_damaged(&self, peer: u64) -> bool {
+    pub(super) fn is_damaged(&self, peer: MemberId) -> bool {
         self.serving_report_of(peer).is_some_and(|it| it.is_damaged)
     }
 
@@ -107,46 +115,44 @@ impl Core {
         !self.is_only_voter() && self.intact_voters().next().is_none()
     }
 
-    fn intact_voters(&self) -> impl Iterator<Item = u64> {
-        let voters = self.raft.membership().all_voters().map(|id| id.0);
+    fn intact_voters(&self) -> impl Iterator<Item = MemberId> {
+        let voters = self.raft.membership().all_voters();
         voters.filter(|id| self.connected.contains_key(id) && !self.is_damaged(*id))
     }
 
     /// Returns whether neither the WAL nor a snapshot can replace the damaged active segment.
     pub fn is_rebuild_blocked(&self) -> bool {
         let progress = self.healing.as_ref().map(|it| &it.progress);
-        // Such a voter cannot take over, because this leader's snapshots fail.
-        let awaits_ours = |id| {
+        // A voter that needs a snapshot from this leader cannot take over, because those fail.
+        let awaits_our_snapshot = |id| {
             let peers = self.raft.status().peers;
-            peers
-                .iter()
-                .any(|peer| peer.id.0 == id && peer.snapshotting)
+            peers.iter().any(|peer| peer.id == id && peer.snapshotting)
         };
+
         progress.is_some_and(|progress| progress.needs_snapshot && progress.lacks_entries)
             && !self.is_only_voter()
-            && self.intact_voters().all(awaits_ours)
+            && self.intact_voters().all(awaits_our_snapshot)
     }
 
     /// Returns whether a peer's values may be wrong. Earlier versions raise `CORRUPT` in that case.
-    pub(super) fn has_diverged(&self, peer: u64) -> bool {
+    pub(super) fn has_diverged(&self, peer: MemberId) -> bool {
         let alarms = self.store().reader().alarms();
-        let names_peer = |alarm: &Alarm| alarm.kind == AlarmKind::Corrupt && alarm.member == peer;
+        let names_peer = |alarm: &Alarm| alarm.kind == AlarmKind::Corrupt && alarm.member == peer.0;
         self.differs_from(peer) || alarms.iter().any(names_peer)
     }
 
-    /// Returns the peers that can be asked for values.
-    pub fn value_sources(&self) -> Vec<u64> {
+    /// Returns the peers that can be asked for values. The driver sends those requests itself, so
+    /// [`Core::send`] does not check their protocol.
+    pub fn value_sources(&self) -> Vec<MemberId> {
         let peers = self.connected.keys().copied();
-        peers.filter(|peer| self.speaks(*peer, 7)).collect()
+        peers
+            .filter(|peer| self.supports(*peer, Protocol::PEER_REPAIR))
+            .collect()
     }
 
     fn hand_over_to_intact(&mut self) {
         let is_idle = self.raft.status().transferring_to.is_none();
-        if is_idle
-            && self
-                .best_successor()
-                .is_some_and(|to| !self.is_damaged(to.0))
-        {
+        if is_idle && self.best_successor().is_some_and(|to| !self.is_damaged(to)) {
             self.hand_over();
         }
     }
@@ -163,6 +169,7 @@ impl Core {
         else {
             return false;
         };
+
         let waited_ms = now_ms - *healing.rebuild_ms.get_or_insert(now_ms);
         let can_wait = waited_ms < SUCCESSOR_ELECTIONS * self.config.election_ms;
         // A member does not vote during the rebuild, so it lets an election finish too.
@@ -170,6 +177,7 @@ impl Core {
             self.hand_over_to_intact();
             return false;
         }
+
         self.raft.step_down(&mut self.out);
         true
     }
@@ -181,14 +189,15 @@ impl Core {
     }
 
     fn intact_leader(&self) -> Option<MemberId> {
-        let leader = self.raft.leader();
-        leader.filter(|leader| !self.is_damaged(leader.0))
+        self.raft
+            .leader()
+            .filter(|leader| !self.is_damaged(*leader))
     }
 
     fn ask_for_history(&mut self) {
         if let Some(leader) = self.intact_leader() {
             let at_least = self.log_base();
-            self.send(leader.0, PeerMessage::HistoryWanted { at_least });
+            self.send(leader, PeerMessage::HistoryWanted { at_least });
         }
     }
 
@@ -199,19 +208,20 @@ impl Core {
 
     /// Handles a member's request to replace its revision log. The leader sends a snapshot if the
     /// cluster can spare that member. It always can while the member counts toward no commit.
-    pub(super) fn history_wanted(&mut self, by: u64, at_least: LogIndex) {
+    pub(super) fn history_wanted(&mut self, by: MemberId, at_least: LogIndex) {
         let peers = self.raft.status().peers;
-        let is_repairing = peers.iter().any(|peer| peer.id.0 == by && peer.repairing);
+        let is_repairing = peers.iter().any(|peer| peer.id == by && peer.repairing);
+
         match self.can_stop(by) {
             Ok(verdict) if verdict.allowed || is_repairing => {
                 self.effects.histories.push(SnapshotWanted {
-                    to: MemberId(by),
+                    to: by,
                     term: self.raft.term(),
                     at_least,
                 });
             }
             Ok(CanStop { reason, .. }) => tracing::warn!(
-                member = %MemberId(by),
+                member = %by,
                 reason,
                 "delaying the snapshot that a member requested to replace its damaged revision log"
             ),

@@ -1,12 +1,14 @@
 //! Every input to the core, other than the time and the results of its effects.
 
-use crate::peer::{ForwardRefusal, HelloRefusal, LeaseQuestion, MemberRequest, PeerMessage};
+use crate::peer::{
+    ForwardRefusal, HelloRefusal, LeaseQuestion, MemberRequest, PeerMessage, Ticket,
+};
 use crate::reply::Reply;
 use crate::types::{
     AdminError, Bootstrap, CanStop, Join, MembershipView, Origin, Recover, RequestError,
 };
 use quorate_kv as kv;
-use quorate_raft::Term;
+use quorate_raft::{MemberId, Term};
 use std::sync::Arc;
 
 pub type ProposeReply = Reply<Result<kv::Applied, RequestError>>;
@@ -31,25 +33,25 @@ pub enum Input {
     /// A call of the admin service or of etcd's Cluster service.
     Admin(AdminCall),
     Messages {
-        from: u64,
+        from: MemberId,
         messages: Vec<PeerMessage>,
     },
     /// Commands that a peer has forwarded were rejected on arrival, and must not be proposed.
     ForwardRefused {
-        from: u64,
+        from: MemberId,
         term: Term,
         why: ForwardRefusal,
         /// The tickets of the rejected commands.
-        counters: Vec<u64>,
+        tickets: Vec<Ticket>,
     },
     /// The member will be stopped as soon as its clients have left.
     Leave,
     /// There is evidence that a peer's process has exited.
-    PeerDown { peer: u64 },
+    PeerDown { peer: MemberId },
     PeerRefused {
         /// This member's ID at the time. A data directory that rejoins gets a different ID.
-        member: u64,
-        by: u64,
+        member: MemberId,
+        by: MemberId,
         why: HelloRefusal,
     },
 }
@@ -74,14 +76,14 @@ pub enum AdminCall {
         reply: AdminReply<MembershipView>,
     },
     TransferLeader {
-        to: Option<u64>,
-        reply: AdminReply<u64>,
+        to: Option<MemberId>,
+        reply: AdminReply<MemberId>,
     },
     RaiseFeatureLevel {
         reply: AdminReply<()>,
     },
     CanStop {
-        id: u64,
+        id: MemberId,
         reply: AdminReply<CanStop>,
     },
     Membership {

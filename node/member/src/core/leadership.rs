@@ -7,16 +7,19 @@ use crate::types::{AdminError, CanStop, RequestError};
 use quorate_raft::{MemberId, PeerStatus, TransferError, mark};
 
 impl Core {
-    pub(super) fn transfer(&mut self, to: Option<u64>, reply: AdminReply<u64>) {
+    /// Starts a transfer to `to`, or to the best successor. The reply waits until the transfer
+    /// ends.
+    pub(super) fn transfer(&mut self, to: Option<MemberId>, reply: AdminReply<MemberId>) {
         if !self.leads() {
             return reply.send(Err(AdminError::NotLeader));
         }
         if self.calls.transfer.is_some() {
             return reply.send(Err(AdminError::ChangePending));
         }
-        let Some(to) = to.map(MemberId).or_else(|| self.best_successor()) else {
+        let Some(to) = to.or_else(|| self.best_successor()) else {
             return reply.send(Err(AdminError::BadTransferee));
         };
+
         match self.raft.transfer_leadership(to, &mut self.out) {
             Ok(()) => {
                 let since_ms = self.time.ms();
@@ -26,7 +29,7 @@ impl Core {
                     since_ms,
                 });
             }
-            Err(TransferError::AlreadyLeader) => reply.send(Ok(to.0)),
+            Err(TransferError::AlreadyLeader) => reply.send(Ok(to)),
             Err(TransferError::NotLeader(_)) => reply.send(Err(AdminError::NotLeader)),
             Err(TransferError::NotVoter(_)) => reply.send(Err(AdminError::BadTransferee)),
             Err(TransferError::Running(_)) => reply.send(Err(AdminError::ChangePending)),
@@ -39,40 +42,45 @@ impl Core {
         let voters = &self.raft.membership().voters;
         let status = self.raft.status();
         let others = status.peers.iter().filter(|peer| peer.id != status.id);
-        let able = others.filter(|peer| {
-            voters.contains(&peer.id) && !peer.repairing && self.connected.contains_key(&peer.id.0)
+        let eligible = others.filter(|peer| {
+            voters.contains(&peer.id) && !peer.repairing && self.connected.contains_key(&peer.id)
         });
+
+        // Silence counts in steps of ten ticks, so that a small difference does not decide.
         let silence = |peer: &PeerStatus| peer.silent_ticks.map_or(u32::MAX, |ticks| ticks / 10);
-        able.max_by_key(|peer| {
-            (
-                std::cmp::Reverse(silence(peer)),
-                self.serving_report_of(peer.id.0)
-                    .is_none_or(|it| !it.is_leaving),
-                self.has_fit_disk(peer.id.0),
-                !self.is_damaged(peer.id.0),
-                peer.matched,
-            )
-        })
-        .map(|peer| peer.id)
+        eligible
+            .max_by_key(|peer| {
+                (
+                    std::cmp::Reverse(silence(peer)),
+                    self.serving_report_of(peer.id)
+                        .is_none_or(|it| !it.is_leaving),
+                    self.has_fit_disk(peer.id),
+                    !self.is_damaged(peer.id),
+                    peer.matched,
+                )
+            })
+            .map(|peer| peer.id)
     }
 
     /// Returns whether a quorum of voters is connected, counting this member if it is a voter.
     pub(super) fn reaches_quorum(&self) -> bool {
         let membership = self.raft.membership();
-        let reached = |id: &&MemberId| **id == self.raft.id() || self.connected.contains_key(&id.0);
+        let reached = |id: &&MemberId| **id == self.raft.id() || self.connected.contains_key(*id);
         [&membership.voters, &membership.outgoing]
             .into_iter()
             .filter(|voters| !voters.is_empty())
             .all(|voters| voters.iter().filter(reached).count() > voters.len() / 2)
     }
 
-    pub(super) fn transfer_observed(&mut self, leader: Option<MemberId>) {
+    /// Updates the pending calls after a change of leader, and completes a requested transfer.
+    pub(super) fn handle_leader_change(&mut self, leader: Option<MemberId>) {
         self.calls_after_leader_change(leader);
+
         let Some(leader) = leader else { return };
         if let Some(transfer) = self.calls.transfer.take() {
             let arrived = transfer.to == leader;
             transfer.reply.send(if arrived {
-                Ok(leader.0)
+                Ok(leader)
             } else {
                 Err(AdminError::TransferTimeout)
             });
@@ -86,20 +94,24 @@ impl Core {
     }
 
     /// Decides whether the responsive, up-to-date voters still form a quorum without `id`.
-    pub(super) fn can_stop(&self, id: u64) -> Result<CanStop, AdminError> {
+    pub(super) fn can_stop(&self, id: MemberId) -> Result<CanStop, AdminError> {
         if !self.leads() {
             return Err(AdminError::NotLeader);
         }
+
+        // A member that is not a voter counts toward no quorum.
         let status = self.raft.status();
         let voters = &self.raft.membership().voters;
-        if !voters.contains(&MemberId(id)) {
+        if !voters.contains(&id) {
             return Ok(CanStop {
                 allowed: true,
                 reason: String::new(),
             });
         }
+
+        // A peer that has never responded to this leader does not count as healthy.
         let silent_ms_max = 2 * self.config.election_ms;
-        let is_healthy = |peer: &PeerStatus| {
+        let is_healthy_peer = |peer: &PeerStatus| {
             let silent_ms = peer
                 .silent_ticks
                 .map(|ticks| u64::from(ticks) * self.config.tick_ms);
@@ -107,28 +119,30 @@ impl Core {
                 && !peer.repairing
                 && peer.matched.0 + PROMOTE_LAG_MAX >= status.commit.0
         };
-        let healthy = |voter: &&MemberId| {
+        let is_healthy_voter = |voter: &&MemberId| {
             let mut peers = status.peers.iter();
             // A voter with a stalled disk does not count, because it makes no write durable.
-            (voter.0 == id || !self.has_stalled_disk(voter.0))
+            (**voter == id || !self.has_stalled_disk(**voter))
                 && (**voter == status.id
-                    || peers.any(|peer| peer.id == **voter && is_healthy(peer)))
+                    || peers.any(|peer| peer.id == **voter && is_healthy_peer(peer)))
         };
-        let answering: Vec<&MemberId> = voters.iter().filter(healthy).collect();
-        let left = answering.iter().filter(|voter| voter.0 != id).count();
+
+        let healthy: Vec<MemberId> = voters.iter().filter(is_healthy_voter).copied().collect();
+        let left = healthy.iter().filter(|voter| **voter != id).count();
         let needed = voters.len() / 2 + 1;
         // With one or two voters, no member can ever be spared. A stop is then allowed if all
         // voters are healthy, so that the quorum returns when the member does.
-        let small = voters.len() <= 2 && answering.len() == voters.len();
-        if left >= needed || small {
+        let is_small_and_healthy = voters.len() <= 2 && healthy.len() == voters.len();
+        if left >= needed || is_small_and_healthy {
             return Ok(CanStop {
                 allowed: true,
                 reason: String::new(),
             });
         }
+
         mark!("stop: would cost the quorum");
         let reason = format!(
-            "without member {id:x}, {left} of {} voters would be healthy and {needed} are needed",
+            "without member {id}, {left} of {} voters would be healthy and {needed} are needed",
             voters.len()
         );
         Ok(CanStop {
@@ -142,6 +156,7 @@ impl Core {
         let Some(to) = self.best_successor() else {
             return false;
         };
+
         match self.raft.transfer_leadership(to, &mut self.out) {
             Ok(()) => {
                 tracing::info!(%to, "transferring leadership");
@@ -162,14 +177,16 @@ impl Core {
         if !self.leads() {
             return true;
         }
+
         match self.raft.status().transferring_to {
-            Some(to) if self.connected.contains_key(&to.0) => return false,
+            Some(to) if self.connected.contains_key(&to) => return false,
             Some(to) => {
                 tracing::info!(%to, "the target of the leadership transfer disconnected");
                 self.raft.abandon_transfer(&mut self.out);
             }
             None => {}
         }
+
         !self.hand_over()
     }
 

@@ -25,6 +25,7 @@ struct Timer {
 }
 
 impl Timer {
+    /// Sets and returns the time of the next check: the deadline, or an idle lease's checkpoint.
     fn schedule(&mut self, now_ms: u64) -> u64 {
         let due_ms = match self.is_active {
             true => self.ends_ms,
@@ -53,6 +54,7 @@ impl LeaseTimers {
         if let Some(before) = self.timers.remove(&id) {
             self.due.remove(&(before.due_ms, id));
         }
+
         let Some(lease) = lease else { return };
         let mut timer = Timer {
             ttl_ms: lease.ttl_ms(),
@@ -88,6 +90,8 @@ impl LeaseTimers {
             return Some(0);
         }
 
+        // The keep-alive must go through the log if the lease is idle, or if a checkpoint for it is
+        // in flight.
         let timer = timer.filter(|timer| timer.is_active && !timer.is_proposed)?;
         timer.ends_ms = after(now_ms, timer.ttl_ms);
         Some(timer.ttl_ms)
@@ -112,6 +116,8 @@ impl LeaseTimers {
                 timer.is_proposed = true;
                 return Some((id, timer.ends_ms.saturating_sub(now_ms)));
             }
+
+            // The lease is active and was renewed in the meantime, so check it at its new deadline.
             self.due.insert((timer.schedule(now_ms), id));
         }
         None

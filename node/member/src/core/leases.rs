@@ -11,12 +11,12 @@
 use crate::core::Core;
 use crate::core::input::LeaseReply;
 use crate::core::lease_timers::LeaseTimers;
-use crate::peer::{LeaseQuestion, PeerMessage};
+use crate::peer::{LeaseQuestion, PeerMessage, Protocol};
 use crate::reply::{Answer, Reply};
 use crate::types::RequestError;
 use quorate_kv::AlarmKind;
 use quorate_kv::{Command, LeaseId, LeaseOp, Op, RequestId};
-use quorate_raft::{EntryId, LogIndex, Term, mark};
+use quorate_raft::{EntryId, LogIndex, MemberId, Term, mark};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The maximum number of leases and keys that one entry expires, unless one lease has more keys.
@@ -34,7 +34,7 @@ const HURRIED_US: u64 = 1000;
 struct Gathering {
     since_us: u64,
     /// The leases in the previous keep-alive batch. A repeat shows that a client renews in a loop.
-    before: BTreeSet<i64>,
+    previous: BTreeSet<i64>,
     is_hurried: bool,
 }
 
@@ -50,7 +50,7 @@ struct LeaseBatch {
 
 /// A batch of lease requests that this leader has received from a member, possibly itself.
 struct Inquiry {
-    from: u64,
+    from: MemberId,
     term: Term,
     call: u64,
     questions: Vec<LeaseQuestion>,
@@ -64,23 +64,26 @@ pub struct Leases {
     /// The lease deadlines, or `None` until they are built from the current state machine.
     timers: Option<LeaseTimers>,
     /// The term in which this member, as a new leader, has extended the lease deadlines.
-    led: Option<Term>,
+    extended_in: Option<Term>,
     /// The log entry of the last lease checkpoint that this member proposed.
     proposed: EntryId,
     /// Whether the last lease checkpoint hit its size limit. If so, the next does not await a tick.
     has_backlog: bool,
-    unasked: Vec<(LeaseQuestion, LeaseReply)>,
+    queued: Vec<(LeaseQuestion, LeaseReply)>,
     gathering: Option<Gathering>,
     asked: BTreeMap<u64, LeaseBatch>,
     inquiries: VecDeque<Inquiry>,
 }
 
 impl Leases {
+    /// Queues a lease request. A query, or a repeated keep-alive, shortens the batching delay.
     pub fn ask(&mut self, question: LeaseQuestion, reply: LeaseReply) {
-        if let Some(it) = &mut self.gathering {
-            it.is_hurried = it.is_hurried || !question.renews || it.before.contains(&question.id);
+        if let Some(gathering) = &mut self.gathering {
+            gathering.is_hurried = gathering.is_hurried
+                || !question.renews
+                || gathering.previous.contains(&question.id);
         }
-        self.unasked.push((question, reply));
+        self.queued.push((question, reply));
     }
 
     pub fn answered(&mut self, call: u64, answers: Vec<Option<u64>>) {
@@ -89,38 +92,41 @@ impl Leases {
         }
     }
 
-    /// Sends the responses whose read round is confirmed.
+    /// Sends the responses whose read round is confirmed, and forgets the batches that have ended.
     pub fn settle(&mut self, term: Term) {
         self.asked.retain(|_, asked| {
+            // A batch waits for the leader's response only until the term ends.
             let Some(answers) = &asked.answers else {
                 return asked.term == term;
             };
+
+            // The response is valid only if the read round is confirmed in the same term.
             let passed = asked.barrier.try_recv();
             if passed == Ok(Ok(())) && asked.term == term {
                 for (reply, answer) in asked.replies.drain(..).zip(answers) {
                     reply.send(*answer);
                 }
             }
+
+            // The batch stays until its read round has a result.
             passed.is_err()
         });
     }
 
     pub fn due_us(&self) -> Option<u64> {
-        let it = self.gathering.as_ref()?;
-        Some(
-            it.since_us
-                + if it.is_hurried {
-                    HURRIED_US
-                } else {
-                    GATHERING_US
-                },
-        )
+        let gathering = self.gathering.as_ref()?;
+        let delay_us = if gathering.is_hurried {
+            HURRIED_US
+        } else {
+            GATHERING_US
+        };
+        Some(gathering.since_us + delay_us)
     }
 
     /// Discards the timers after this member's state has been replaced.
     pub fn reset(&mut self) {
         self.timers = None;
-        self.led = None;
+        self.extended_in = None;
     }
 }
 
@@ -129,12 +135,15 @@ impl Core {
     pub(super) fn follow_leases(&mut self) {
         let changes = self.store.take_lease_changes();
         self.counts.leases_ended += changes.iter().filter(|(_, it)| it.is_none()).count() as u64;
+
         if let Some(timers) = &mut self.leases.timers {
             for (id, lease) in changes {
                 timers.set(id, lease, self.time.ms());
             }
             return;
         }
+
+        // After a start or a replacement of the state, build the timers from all leases.
         let timers = self.leases.timers.insert(LeaseTimers::default());
         for (id, lease) in self.store.reader().leases() {
             timers.set(id, Some(lease), self.time.ms());
@@ -147,11 +156,14 @@ impl Core {
     }
 
     /// Returns the lease timers if this member leads `term` and has applied earlier lease updates.
-    fn own_timers(&mut self, term: Term) -> Option<&mut LeaseTimers> {
+    fn leader_timers(&mut self, term: Term) -> Option<&mut LeaseTimers> {
         if !self.leads_in(term) || self.applied().term != term || self.exchanging {
             return None;
         }
-        if self.leases.led != Some(term) {
+
+        // A new leader first extends the deadlines, because its predecessor may have renewed leases
+        // in memory.
+        if self.leases.extended_in != Some(term) {
             if self.awaits_checkpoint() {
                 return None;
             }
@@ -160,15 +172,16 @@ impl Core {
                 .timers
                 .as_mut()?
                 .take_over(self.time.ms(), grace_ms);
-            self.leases.led = Some(term);
+            self.leases.extended_in = Some(term);
         }
+
         self.leases.timers.as_mut()
     }
 
-    /// Takes a member's lease requests for the leader of `term`.
-    pub(super) fn take_inquiry(
+    /// Queues a member's lease requests for the leader of `term`, and responds if it can already.
+    pub(super) fn receive_inquiry(
         &mut self,
-        from: u64,
+        from: MemberId,
         term: Term,
         call: u64,
         questions: Vec<LeaseQuestion>,
@@ -198,9 +211,11 @@ impl Core {
         }
     }
 
+    /// Returns each lease's remaining ms, or `None` where this member cannot answer from its
+    /// timers.
     fn answer_leases(&mut self, term: Term, questions: Vec<LeaseQuestion>) -> Vec<Option<u64>> {
         let now_ms = self.time.ms();
-        if self.own_timers(term).is_none() {
+        if self.leader_timers(term).is_none() {
             return vec![None; questions.len()];
         }
 
@@ -218,9 +233,11 @@ impl Core {
 
     /// Sends the queued lease requests to the leader, once a ReadIndex round can start with them.
     pub(super) fn flush_leases(&mut self) {
+        // While many leases are due, the next checkpoint does not wait for a tick.
         if self.leads() && self.leases.has_backlog && self.all_keep_up() {
             self.checkpoint_leases();
         }
+
         let leases = &mut self.leases;
         let now_us = self.time.us();
         if leases.due_us().is_some_and(|due_us| now_us < due_us) {
@@ -230,16 +247,21 @@ impl Core {
         if !self.reads.has_room() {
             return;
         }
-        let mut unasked = std::mem::take(&mut leases.unasked);
-        leases.gathering = (unasked.len() > 1).then(|| Gathering {
+
+        // After several requests have arrived together, the next ones wait briefly to form a batch.
+        let mut queued = std::mem::take(&mut leases.queued);
+        leases.gathering = (queued.len() > 1).then(|| Gathering {
             since_us: now_us,
-            before: unasked.iter().map(|(question, _)| question.id).collect(),
+            previous: queued.iter().map(|(question, _)| question.id).collect(),
             is_hurried: false,
         });
-        while let Some(leader) = self.raft.leader().filter(|_| !unasked.is_empty()) {
-            let count = unasked.len().min(MESSAGE_QUESTIONS_MAX);
-            let (questions, replies) = unasked.drain(..count).unzip();
-            self.ask_leader(leader.0, questions, replies);
+
+        // Without a leader, the requests are dropped, which tells their waiters that the result is
+        // unknown.
+        while let Some(leader) = self.raft.leader().filter(|_| !queued.is_empty()) {
+            let count = queued.len().min(MESSAGE_QUESTIONS_MAX);
+            let (questions, replies) = queued.drain(..count).unzip();
+            self.ask_leader(leader, questions, replies);
         }
     }
 
@@ -248,17 +270,23 @@ impl Core {
     fn all_keep_up(&self) -> bool {
         let peers = self.raft.status().peers;
         peers.iter().all(|peer| {
-            let is_away = peer.silent_ticks.is_none_or(|it| it > AWAY_TICKS);
+            let is_away = peer.silent_ticks.is_none_or(|ticks| ticks > AWAY_TICKS);
             let is_excused = is_away || peer.snapshotting || peer.repairing;
             is_excused || peer.matched >= self.leases.proposed.index
         })
     }
 
-    fn ask_leader(&mut self, leader: u64, questions: Vec<LeaseQuestion>, replies: Vec<LeaseReply>) {
+    /// Sends one batch of lease requests, and adds the read that must confirm the leader.
+    fn ask_leader(
+        &mut self,
+        leader: MemberId,
+        questions: Vec<LeaseQuestion>,
+        replies: Vec<LeaseReply>,
+    ) {
         let term = self.raft.term();
         let (passed, barrier) = Reply::channel();
         // A leader of an older version relies on this member to check the lease afterward.
-        match self.leads() || self.speaks(leader, 8) {
+        match self.leads() || self.supports(leader, Protocol::CURRENT_LEASE_REPLIES) {
             true => self.reads.add_confirmation(passed, self.time.ms()),
             false => self.reads.add(passed, self.time.ms()),
         }
@@ -274,7 +302,7 @@ impl Core {
         self.leases.asked.insert(call, asked);
 
         if self.leads() {
-            return self.take_inquiry(leader, term, call, questions);
+            return self.receive_inquiry(leader, term, call, questions);
         }
         let message = PeerMessage::Leases {
             term,
@@ -300,10 +328,11 @@ impl Core {
     /// because unlike a client's proposal it must not be retried in another term.
     fn checkpoint_leases(&mut self) {
         // The next lease checkpoint may be proposed once the previous one is committed.
-        let is_next = self.leases.proposed.index <= self.raft.commit() && !self.has_committed();
-        if self.awaits_checkpoint() && !is_next {
+        let may_overlap = self.leases.proposed.index <= self.raft.commit() && !self.has_committed();
+        if self.awaits_checkpoint() && !may_overlap {
             return;
         }
+
         let now_ms = self.time.ms();
         let reader = self.store.reader();
         // Expire nothing during a `CORRUPT` alarm: this leader may be the damaged member.
@@ -315,9 +344,12 @@ impl Core {
             self.leases.has_backlog = false;
             return;
         }
-        let Some(timers) = self.own_timers(self.raft.term()) else {
+
+        let Some(timers) = self.leader_timers(self.raft.term()) else {
             return;
         };
+
+        // An expiry deletes the lease's keys, so they count as work too.
         let mut due = Vec::new();
         let mut work = 0;
         while work < CHECKPOINT_WORK_MAX
@@ -330,10 +362,14 @@ impl Core {
             };
             due.push((id, remaining_ms));
         }
+
         self.leases.has_backlog = false;
         if due.is_empty() {
             return;
         }
+
+        // `seen` lets the state machine ignore the checkpoint of a lease that a later entry has
+        // changed, such as a keep-alive that commits first.
         let seen = self.applied().index;
         let remaining = due.clone();
         let op = Op::Lease(LeaseOp::Checkpoint { seen, remaining });
@@ -341,6 +377,7 @@ impl Core {
             stamp_ms: self.time.stamp_ms(),
             ..Command::new(RequestId::default(), op)
         };
+
         if let Ok(entry) = self
             .raft
             .propose(&mut vec![command.encode()], &mut self.out)

@@ -25,22 +25,24 @@ const CALLS_MAX: usize = 256;
 const PENDING_ELECTIONS: u64 = 2;
 
 impl Core {
+    /// Handles an admin call. This member already belongs to a cluster, so `Bootstrap`, `Join` and
+    /// `Recover` succeed only if they ask for its current state.
     pub(super) fn admin(&mut self, call: AdminCall) {
         match call {
             AdminCall::Bootstrap {
                 bootstrap, reply, ..
             } => {
-                let same = bootstrap.cluster_uuid == self.config.cluster_uuid
-                    && bootstrap.member_id == self.id();
-                reply.send(self.already_joined(same));
+                let is_same_member = bootstrap.cluster_uuid == self.config.cluster_uuid
+                    && bootstrap.member_id == self.id().0;
+                reply.send(self.already_joined(is_same_member));
             }
             AdminCall::Join { join, reply } => {
-                let same =
-                    join.cluster_uuid == self.config.cluster_uuid && join.member_id == self.id();
+                let is_same_member =
+                    join.cluster_uuid == self.config.cluster_uuid && join.member_id == self.id().0;
                 // A `Join` that replaces this member confirms a peer's report that the member was
                 // removed.
-                self.removed |= join.displaces == Some(self.id()) && self.is_said_to_be_removed();
-                reply.send(self.already_joined(same));
+                self.removed |= join.displaces == Some(self.id().0) && self.is_reported_removed();
+                reply.send(self.already_joined(is_same_member));
             }
             AdminCall::Recover { recover, reply } => reply.send(self.already_recovered(recover)),
             AdminCall::Membership { reply } => reply.send(Ok(self.view())),
@@ -51,26 +53,28 @@ impl Core {
         }
     }
 
-    fn already_joined(&self, same: bool) -> Result<(), AdminError> {
-        if same {
+    fn already_joined(&self, is_same_member: bool) -> Result<(), AdminError> {
+        if is_same_member {
             return Ok(());
         }
         if self.removed {
             // A removed member keeps running briefly. `Join` succeeds when it has exited.
             return Err(RequestError::Removed.into());
         }
+
         Err(AdminError::AlreadyJoined {
-            member_id: self.id(),
+            member_id: self.id().0,
             cluster: uuid::Uuid::from_bytes(self.config.cluster_uuid).to_string(),
         })
     }
 
     /// Handles `Recover` on a running member, which succeeds only if it is already in that epoch.
     fn already_recovered(&self, recover: Recover) -> Result<(), AdminError> {
-        let ours = self.config.cluster_uuid == recover.cluster_uuid;
-        if ours && self.config.epoch == recover.epoch && !self.removed {
+        let is_same_cluster = self.config.cluster_uuid == recover.cluster_uuid;
+        if is_same_cluster && self.config.epoch == recover.epoch && !self.removed {
             return Ok(());
         }
+
         Err(AdminError::Invalid(format!(
             "this member is running in epoch {}. To start a later epoch, restart it with --epoch \
              set to that epoch, and send Recover with its cluster UUID. Nothing was changed",
@@ -78,6 +82,8 @@ impl Core {
         )))
     }
 
+    /// Dispatches an admin call. A membership change is only validated and stored here, and
+    /// `advance_calls` sends it to the leader.
     fn membership_call(&mut self, call: AdminCall) {
         let (request, reply) = match call {
             AdminCall::Change { request, reply } => (request, reply),
@@ -95,6 +101,7 @@ impl Core {
                 return;
             }
         };
+
         if let Err(error) = check_urls(&request.change) {
             reply.send(Err(error));
             return;
@@ -103,6 +110,7 @@ impl Core {
             reply.send(Err(RequestError::TooManyRequests.into()));
             return;
         }
+
         self.calls.next += 1;
         let since_ms = self.time.ms();
         let call = LocalCall {
@@ -115,15 +123,17 @@ impl Core {
     }
 
     /// Queues a call that a follower has forwarded.
-    pub(super) fn remote_call(&mut self, from: u64, call: u64, request: MemberRequest) {
+    pub(super) fn remote_call(&mut self, from: MemberId, call: u64, request: MemberRequest) {
         let origin = Origin::Remote { from, call };
+
         // The follower has validated the call, but the log's integrity must not rely on that.
         if check_urls(&request.change).is_err() {
-            return self.finish(origin, Err(CallRefusal::Invalid));
+            return self.send_outcome(origin, Err(CallRefusal::Invalid));
         }
         if !self.leads() || self.calls.queue.len() >= CALLS_MAX {
-            return self.finish(origin, Err(CallRefusal::NotLeader));
+            return self.send_outcome(origin, Err(CallRefusal::NotLeader));
         }
+
         self.calls.queue.push_back(Requested {
             origin,
             request,
@@ -131,18 +141,22 @@ impl Core {
         });
     }
 
+    /// Moves every membership call as far as it can go in this turn.
     pub(super) fn advance_calls(&mut self) {
         if self.calls.local.is_empty() && self.calls.queue.is_empty() && self.calls.active.is_none()
         {
             return;
         }
+
         self.send_local_calls();
         self.advance_active();
+
+        // The leader starts the queued calls in order. Only one change is active at a time (C2).
         while self.calls.active.is_none()
             && self.leads()
             && let Some(requested) = self.calls.queue.pop_front()
         {
-            match self.start(&requested.request) {
+            match self.start_change(&requested.request) {
                 Ok(Some(step)) => {
                     let Requested {
                         origin, request, ..
@@ -153,46 +167,54 @@ impl Core {
                         step,
                     });
                 }
+                // The change is already in effect, which counts as a success.
                 Ok(None) => {
                     let index = self.raft.status().membership_index;
-                    self.finish(requested.origin, Ok(index));
+                    self.send_outcome(requested.origin, Ok(index));
                 }
                 Err(Held::Refused(why)) => {
                     self.count_refused(&requested.request, why);
-                    self.finish(requested.origin, Err(why));
+                    self.send_outcome(requested.origin, Err(why));
                 }
+                // The call keeps its place. The drain has its own time limit.
                 Err(Held::Draining) => {
                     self.calls.queue.push_front(requested);
                     break;
                 }
+                // The call keeps its place for a while, and is then rejected.
                 Err(Held::Later) => {
                     let patience_ms = PENDING_ELECTIONS * self.config.election_ms;
                     if requested.since_ms + patience_ms > self.time.ms() {
                         self.calls.queue.push_front(requested);
                         break;
                     }
+
                     self.count_refused(&requested.request, CallRefusal::Pending);
-                    self.finish(requested.origin, Err(CallRefusal::Pending));
+                    self.send_outcome(requested.origin, Err(CallRefusal::Pending));
                 }
             }
         }
-        self.answer_in_force();
+
+        self.answer_finished_calls();
     }
 
+    /// Passes this node's unsent calls to the leader, which may be this member.
     fn send_local_calls(&mut self) {
         let leads = self.leads();
         let term = self.raft.term();
         let Some(leader) = self.raft.leader() else {
             return;
         };
-        if !leads && (!self.connected.contains_key(&leader.0) || self.leader.is_rejecting(term)) {
+        if !leads && (!self.connected.contains_key(&leader) || self.leader.is_rejecting(term)) {
             return;
         }
+
         let mut messages = Vec::new();
         for (&call, local) in &mut self.calls.local {
             if !matches!(local.state, LocalState::Unsent) {
                 continue;
             }
+
             local.state = LocalState::Sent { leader, term };
             let request = local.request.clone();
             if leads {
@@ -207,48 +229,55 @@ impl Core {
                 messages.push(PeerMessage::Call { call, request });
             }
         }
+
         for message in messages {
-            self.send(leader.0, message);
+            self.send(leader, message);
         }
     }
 
+    /// Continues or completes the active call, once its membership entry is applied.
     fn advance_active(&mut self) {
         let Some(active) = &self.calls.active else {
             return;
         };
+
+        // A call that waits for a command is completed by `own_command_applied` instead.
         let status = self.raft.status();
-        let applied = self.applied().index >= status.membership_index;
-        if matches!(active.step, Step::Command(_)) || !status.membership_settled || !applied {
+        let is_applied = self.applied().index >= status.membership_index;
+        if matches!(active.step, Step::Command(_)) || !status.membership_settled || !is_applied {
             return;
         }
+
         let Some(active) = self.calls.active.take() else {
             return;
         };
         match active.step {
+            // The voter has become a learner, so the second step can remove it (C6).
             Step::Demote => match self.remove_learner(&active.request) {
                 Ok(step) => self.calls.active = Some(Active { step, ..active }),
                 Err(Held::Later | Held::Draining) => self.calls.active = Some(active),
-                Err(Held::Refused(why)) => self.finish(active.origin, Err(why)),
+                Err(Held::Refused(why)) => self.send_outcome(active.origin, Err(why)),
             },
             Step::Finish | Step::Command(_) => {
                 let promotes = matches!(active.request.change, MemberChange::Promote { .. });
                 self.counts.promoted += u64::from(promotes);
-                self.finish(active.origin, Ok(status.membership_index));
+                self.send_outcome(active.origin, Ok(status.membership_index));
             }
         }
     }
 
+    /// Completes the active call if it waits for the command with this counter.
     pub(super) fn own_command_applied(&mut self, counter: u64, applied: &Applied) {
-        let ours = matches!(
+        let is_awaited = matches!(
             &self.calls.active,
             Some(Active { step: Step::Command(own), .. }) if *own == counter
         );
-        if ours && let Some(active) = self.calls.active.take() {
+        if is_awaited && let Some(active) = self.calls.active.take() {
             let outcome = match &applied.result {
                 Ok(_) => Ok(self.applied().index),
                 Err(error) => Err(refusal(error)),
             };
-            self.finish(active.origin, outcome);
+            self.send_outcome(active.origin, outcome);
         }
     }
 
@@ -259,7 +288,8 @@ impl Core {
         }
     }
 
-    fn finish(&mut self, origin: Origin, outcome: Result<LogIndex, CallRefusal>) {
+    /// Reports the leader's outcome of a call to the member that received the call.
+    fn send_outcome(&mut self, origin: Origin, outcome: Result<LogIndex, CallRefusal>) {
         match origin {
             Origin::Local(call) => self.call_answered(call, outcome),
             Origin::Intent => {}
@@ -273,22 +303,25 @@ impl Core {
     /// former leader's response is ignored once the call has been resent to another leader (G16).
     pub(super) fn call_reply(
         &mut self,
-        from: u64,
+        from: MemberId,
         call: u64,
         outcome: Result<LogIndex, CallRefusal>,
     ) {
         let state = self.calls.local.get(&call).map(|local| &local.state);
-        if matches!(state, Some(LocalState::Sent { leader, .. }) if leader.0 == from) {
+        if matches!(state, Some(LocalState::Sent { leader, .. }) if *leader == from) {
             self.call_answered(call, outcome);
         }
     }
 
+    /// Handles the leader's outcome of a call that this node has received.
     pub(super) fn call_answered(&mut self, call: u64, outcome: Result<LogIndex, CallRefusal>) {
         let Some(local) = self.calls.local.get_mut(&call) else {
             return;
         };
+
         match outcome {
-            Ok(index) => local.state = LocalState::InForce(index),
+            // The caller gets its response when this member has applied `index`.
+            Ok(index) => local.state = LocalState::InEffect(index),
             // The call was certainly not executed, so it is resent to the next leader.
             Err(CallRefusal::NotLeader) => {
                 if let LocalState::Sent { term, .. } = local.state {
@@ -303,25 +336,34 @@ impl Core {
         }
     }
 
-    fn answer_in_force(&mut self) {
+    /// Responds to this node's calls whose result the applied state shows.
+    fn answer_finished_calls(&mut self) {
         let applied = self.applied();
         let reader = self.store().reader();
-        let removed = self.removed.then(|| self.id());
+        let own_id_if_removed = self.removed.then(|| self.id().0);
+
+        // For a finished call, this returns its ID and whether its change has taken effect.
         let outcome = |(call, local): (&u64, &LocalCall)| match local.state {
             // A removed member may never apply its own removal, so do not wait for that entry.
-            _ if matches!(local.request.change, MemberChange::Remove { id, .. } if Some(id) == removed) => {
+            _ if matches!(local.request.change, MemberChange::Remove { id, .. } if Some(id) == own_id_if_removed) => {
                 Some((*call, true))
             }
-            LocalState::InForce(index) if index <= applied.index => Some((*call, true)),
+            LocalState::InEffect(index) if index <= applied.index => Some((*call, true)),
+            // The call waits until the removal is applied, or an entry of a later term is.
             LocalState::Outlived { id, term } => {
-                let is_removed = reader.members().removed.contains(&id);
+                let is_removed = reader.members().removed.contains(&id.0);
                 (is_removed || applied.term > term).then_some((*call, is_removed))
             }
-            LocalState::Unsent | LocalState::Sent { .. } | LocalState::InForce(_) => None,
+            LocalState::Unsent | LocalState::Sent { .. } | LocalState::InEffect(_) => None,
         };
+
         for (call, is_done) in Vec::from_iter(self.calls.local.iter().filter_map(outcome)) {
+            // A removed member may still be in its own list, so the response leaves it out.
             let view = is_done.then(|| self.view()).map(|mut view| {
-                let others = view.members.iter().filter(|it| Some(it.id) != removed);
+                let others = view
+                    .members
+                    .iter()
+                    .filter(|member| Some(member.id) != own_id_if_removed);
                 view.members = others.cloned().collect();
                 view
             });
@@ -339,8 +381,9 @@ impl Core {
     /// call is unknown.
     pub(super) fn refuse_calls_of_lost_leadership(&mut self) {
         for requested in std::mem::take(&mut self.calls.queue) {
-            self.finish(requested.origin, Err(CallRefusal::NotLeader));
+            self.send_outcome(requested.origin, Err(CallRefusal::NotLeader));
         }
+
         if let Some(Active {
             step: Step::Command(counter),
             ..
@@ -358,34 +401,40 @@ impl Core {
         let term = self.raft.term();
         let own_id = self.id();
         let mut unknown = Vec::new();
+
         for (&call, local) in &mut self.calls.local {
             let LocalState::Sent {
                 leader: asked,
-                term: then,
+                term: sent_in,
             } = local.state
             else {
                 continue;
             };
-            if Some(asked) == leader && then == term {
+            if Some(asked) == leader && sent_in == term {
                 continue;
             }
+
             if expected(&local.request.change).is_some() {
                 local.state = LocalState::Unsent;
             } else if let MemberChange::Remove { id, .. } = local.request.change
-                && (id == asked.0 || id == own_id)
+                && let id = MemberId(id)
+                && (id == asked || id == own_id)
             {
-                local.state = LocalState::Outlived { id, term: then };
+                local.state = LocalState::Outlived { id, term: sent_in };
             } else {
                 unknown.push(call);
             }
         }
+
         for call in unknown {
             self.end_call(call, Err(RequestError::LeaderChanged.into()));
         }
     }
 
+    /// Fails the calls and the leadership transfer that have waited for `ms_max`.
     pub(super) fn expire_calls(&mut self, ms_max: u64) {
         let now_ms = self.time.ms();
+
         // A command that has expired or was never proposed must not block later calls. Its caller
         // gets a timeout.
         if let Some(Active {
@@ -396,15 +445,17 @@ impl Core {
         {
             self.calls.active = None;
         }
-        let late = |local: &LocalCall| local.since_ms + ms_max <= now_ms;
+
+        let is_late = |local: &LocalCall| local.since_ms + ms_max <= now_ms;
         let late: Vec<u64> = self
             .calls
             .local
             .iter()
-            .filter(|(_, local)| late(local))
+            .filter(|(_, local)| is_late(local))
             .map(|(call, _)| *call)
             .collect();
         for call in late {
+            // A call that was sent may still take effect, so it gets a timeout.
             let unsent = matches!(
                 self.calls.local.get(&call),
                 Some(LocalCall {
@@ -419,8 +470,9 @@ impl Core {
             };
             self.end_call(call, Err(error.into()));
         }
-        let late = |transfer: &mut RunningTransfer| transfer.since_ms + ms_max <= now_ms;
-        if let Some(transfer) = self.calls.transfer.take_if(late) {
+
+        let is_late = |transfer: &mut RunningTransfer| transfer.since_ms + ms_max <= now_ms;
+        if let Some(transfer) = self.calls.transfer.take_if(is_late) {
             transfer.reply.send(Err(AdminError::TransferTimeout));
         }
     }
@@ -430,14 +482,15 @@ impl Core {
         for call in all {
             self.end_call(call, Err(error.clone().into()));
         }
+
         if let Some(transfer) = self.calls.transfer.take() {
             transfer.reply.send(Err(error.clone().into()));
         }
     }
 }
 
-const fn expected(request: &MemberChange) -> Option<u64> {
-    match request {
+const fn expected(change: &MemberChange) -> Option<u64> {
+    match change {
         MemberChange::Add { expected, .. }
         | MemberChange::Promote { expected, .. }
         | MemberChange::Remove { expected, .. } => *expected,
@@ -447,16 +500,17 @@ const fn expected(request: &MemberChange) -> Option<u64> {
 
 /// Checks that the peer URLs are valid, and few and short enough that the proposal fits in a
 /// message between members.
-fn check_urls(request: &MemberChange) -> Result<(), AdminError> {
+fn check_urls(change: &MemberChange) -> Result<(), AdminError> {
     let (MemberChange::Add {
         peer_urls: urls, ..
     }
     | MemberChange::Update {
         peer_urls: urls, ..
-    }) = request
+    }) = change
     else {
         return Ok(());
     };
+
     if urls.len() > URLS_MAX {
         return Err(AdminError::Invalid(format!(
             "{} peer URLs were given, but the limit is {URLS_MAX}; nothing was changed",
@@ -469,6 +523,7 @@ fn check_urls(request: &MemberChange) -> Result<(), AdminError> {
             url.len()
         )));
     }
+
     let invalid = |url: &str| AdminError::InvalidPeerUrls {
         url: url.to_owned(),
     };

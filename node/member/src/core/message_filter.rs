@@ -21,19 +21,25 @@ impl MessageFilter {
             raft.impossible(envelope)
         } else {
             self.far_ahead.insert(envelope.from);
-            let others = raft.membership().all_voters();
-            let others: Vec<MemberId> = others.filter(|id| *id != raft.id()).collect();
+
+            let others: Vec<MemberId> = raft
+                .membership()
+                .all_voters()
+                .filter(|id| *id != raft.id())
+                .collect();
             let agreed = others.iter().filter(|id| self.far_ahead.contains(id));
             // A member that knows no other voter yet has no term to compare with.
-            let most = others.is_empty() || agreed.count() > others.len() / 2;
-            (!most).then_some(
+            let is_confirmed = others.is_empty() || agreed.count() > others.len() / 2;
+            (!is_confirmed).then_some(
                 "its term is far ahead of this member's, and a majority of the other voters has \
                  not reported such a term",
             )
         };
+
         let Some(why) = why else {
             return true;
         };
+
         let from = envelope.from;
         // The same message may arrive repeatedly, so it is logged only once.
         if self.last_dropped.replace((from, why)) != Some((from, why)) {

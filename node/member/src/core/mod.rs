@@ -81,7 +81,7 @@ use crate::core::refusals::Refusals;
 use crate::core::repair::Repairing;
 use crate::core::retention::Retention;
 use crate::core::serving::ServingWatch;
-use crate::core::tickets::{Accepted, Tickets};
+use crate::core::tickets::{AcceptedInTerm, Tickets};
 use crate::core::time::Time;
 use crate::core::verdict::Verdict;
 use crate::ids;
@@ -91,7 +91,7 @@ use crate::types::RequestError;
 use quorate_base::feature_level::FeatureLevel;
 use quorate_base::incarnation::OwnIncarnation;
 use quorate_kv::{self as kv, Member};
-use quorate_raft::{EntryId, LogIndex, MemberId, Node, Output, ReadError, RoleKind, Term};
+use quorate_raft::{EntryId, LogIndex, MemberId, Node, Output, ReadError, RoleKind};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -155,8 +155,7 @@ pub struct Core {
     proposals: Proposals,
     tickets: Tickets,
     forwarded: Forwarded,
-    /// The term that this member led last, and the tickets that it accepted from each follower.
-    accepted: (Term, BTreeMap<u64, Accepted>),
+    accepted: AcceptedInTerm,
     own: OwnProposals,
     reads: Reads,
     calls: Calls,
@@ -175,7 +174,7 @@ pub struct Core {
     // The state of peers and elections.
     members: Arc<[Member]>,
     /// The peers that receive our messages, and since when.
-    connected: BTreeMap<u64, u64>,
+    connected: BTreeMap<MemberId, u64>,
     leader: LeaderTracker,
     /// The leader whose exit has been reported, until this member can act on that.
     exited_leader: Option<MemberId>,
@@ -213,7 +212,7 @@ impl Core {
     pub fn new(config: CoreConfig, raft: Node, store: kv::Store) -> Self {
         // Read, call and proposal IDs are unique across restarts, so that a late response to an
         // earlier process matches no current request.
-        let first = ids::first_counter(config.incarnation);
+        let first_counter = ids::first_counter(config.incarnation);
         let mut core = Self {
             time: Time::default(),
             out: Output::default(),
@@ -223,12 +222,12 @@ impl Core {
             },
             counts: Counts::default(),
             proposals: Proposals::default(),
-            tickets: Tickets::new(first),
+            tickets: Tickets::new(first_counter),
             forwarded: Forwarded::default(),
-            accepted: Default::default(),
-            own: OwnProposals::new(first),
-            reads: Reads::new(first),
-            calls: Calls::new(first),
+            accepted: AcceptedInTerm::default(),
+            own: OwnProposals::new(first_counter),
+            reads: Reads::new(first_counter),
+            calls: Calls::new(first_counter),
             leases: Leases::default(),
             stalled_moves: stalled_moves::Deadlines::new(),
             persistence: Persistence::new(),
@@ -263,6 +262,7 @@ impl Core {
             raft,
             store,
         };
+
         core.was_voter = core.votes();
         core.follow_feature_level();
         core.set_capabilities(std::iter::empty());
@@ -298,8 +298,8 @@ impl Core {
         self.raft.role() == RoleKind::Leader
     }
 
-    pub fn id(&self) -> u64 {
-        self.raft.id().0
+    pub fn id(&self) -> MemberId {
+        self.raft.id()
     }
 
     pub fn members(&self) -> &[Member] {
@@ -357,6 +357,7 @@ impl Core {
             Input::Messages { from, messages } => {
                 self.counts.received += messages.len() as u64;
                 for message in messages {
+                    // A member whose data directory is in doubt must look partitioned (N9).
                     if !self.is_cut_off() {
                         self.peer_message(from, message);
                     }
@@ -366,14 +367,15 @@ impl Core {
                 from,
                 term,
                 why,
-                counters,
+                tickets,
             } => {
                 let why = self.why_refused(term, why);
-                self.refuse_forward(from, term, why, counters);
+                self.refuse_forward(from, term, why, tickets);
             }
             Input::Leave => self.leave(),
             Input::PeerDown { peer } => self.peer_down(peer),
             Input::PeerRefused { member, by, why } => {
+                // Ignore a rejection of the member that this node was before it rejoined.
                 if member == self.id() {
                     self.refused(by, why);
                 }
@@ -382,11 +384,12 @@ impl Core {
     }
 
     /// Reports the end of a snapshot transfer. On success, `outcome` is the snapshot's last index.
-    pub fn snapshot_sent(&mut self, to: u64, outcome: Result<LogIndex, ()>) {
-        let to = MemberId(to);
+    pub fn snapshot_sent(&mut self, to: MemberId, outcome: Result<LogIndex, ()>) {
         self.raft.snapshot_sent(to, outcome, &mut self.out);
     }
 
+    /// Returns the reason why a new request must be rejected, if there is one. `is_full` tells
+    /// whether the queue for that kind of request is full.
     fn check_serves(&self, is_full: bool) -> Result<(), RequestError> {
         if self.stopping {
             Err(RequestError::Stopped)
@@ -403,6 +406,7 @@ impl Core {
         }
     }
 
+    /// Returns whether new proposals must be rejected until the pending ones have drained.
     fn is_overloaded(&self) -> bool {
         // A short wait for a flush only delays writes, which the write window bounds.
         let (_, waited_ms) = self.flush_wait;
@@ -411,7 +415,7 @@ impl Core {
         self.proposals.len() >= PROPOSALS_MAX || self.to_apply.is_long() || is_flush_late
     }
 
-    fn time_flush_wait(&mut self) {
+    fn update_flush_wait(&mut self) {
         let (before, waited_ms) = self.flush_wait;
         let applied = self.applied().index;
         self.flush_wait = match applied == before && self.store().log().is_over_memory_limit() {
@@ -440,54 +444,66 @@ impl Core {
         self.time.set_reading(reading, self.store.last_change_ms());
     }
 
+    /// Advances Raft by one tick, expires requests, and runs the periodic tasks.
     pub fn tick(&mut self) {
+        // Raft's timers stop while the state is being replaced, so that no campaign starts.
         if !self.exchanging {
             self.raft.tick(&mut self.out);
-            let is_idle = self.raft.role() == RoleKind::Follower && !self.is_repairing();
+            let is_intact_follower = self.raft.role() == RoleKind::Follower && !self.is_repairing();
             // A sole voter does not need to wait for an election timeout.
-            if is_idle && self.votes() && self.is_only_voter() {
+            if is_intact_follower && self.votes() && self.is_only_voter() {
                 self.raft.campaign(&mut self.out);
             }
         }
+
         self.leader.tick();
         self.applying.retry();
-        self.time_flush_wait();
+        self.update_flush_wait();
         self.progress.tick(self.raft.leader().is_some());
         self.weigh_refusals();
+
+        // Fail the requests that have waited too long.
         let election_ms = self.config.election_ms;
-        let ms_max = REQUEST_MS_MAX + 2 * election_ms;
-        let leaderless = self.raft.leader().is_none();
-        let leaderless_ms_max = leaderless.then_some(LEADERLESS_ELECTIONS * election_ms);
+        let timeout_ms = REQUEST_MS_MAX + 2 * election_ms;
+        let is_leaderless = self.raft.leader().is_none();
+        let leaderless_ms_max = is_leaderless.then_some(LEADERLESS_ELECTIONS * election_ms);
         let timeout = self.timeout_error();
-        let failed = self.proposals.expire(self.time.ms(), ms_max, &timeout);
+        let failed = self.proposals.expire(self.time.ms(), timeout_ms, &timeout);
         self.counts.proposals_failed += failed as u64;
         self.reads
-            .expire(self.time.ms(), ms_max, leaderless_ms_max, &timeout);
+            .expire(self.time.ms(), timeout_ms, leaderless_ms_max, &timeout);
+
         self.check_forwarded();
         if self.is_probe_urgent() {
             self.probe();
         }
-        self.expire_calls(ms_max);
-        self.tick_feature_level(ms_max, &timeout);
+
+        self.expire_calls(timeout_ms);
+        self.tick_feature_level(timeout_ms, &timeout);
+
+        // These tasks may propose entries. Each one checks whether this member must lead for it.
         self.start_history();
-        self.promote_late_voter();
+        self.promote_intended_voter();
         self.undo_stalled_moves();
-        self.propose_own();
+        self.publish_name_and_urls();
         self.correct_time();
         self.tick_leases();
+
         self.tick_comparison();
         self.tick_dispute();
+
+        // Tell the WAL which entries it may delete, and which are committed.
         self.maybe_release();
         self.note_commit();
     }
 
     /// Returns which of etcd's three timeout errors applies to a request that expires now.
     fn timeout_error(&self) -> RequestError {
-        let began = self
+        let began_ms = self
             .time
             .ms()
             .saturating_sub(REQUEST_MS_MAX + 2 * self.config.election_ms);
-        if self.leader.has_changed_since(began) {
+        if self.leader.has_changed_since(began_ms) {
             return RequestError::TimeoutLeaderFailure;
         }
         if !self.reaches_quorum() {
@@ -501,15 +517,21 @@ impl Core {
     pub fn end_intake(&mut self) {
         self.advance_failover();
         self.update_receipts();
+
         if self.leads() {
             self.propose_batch();
         } else {
             self.refuse_forwarded();
             self.forward_unsent();
         }
+
+        // Only one read round is in flight at a time, so end the confirmed one first. Lease
+        // requests come next, because they add reads to the round that starts below.
         self.end_confirmed_rounds();
         self.flush_leases();
+
         self.progress.note_leader(self.raft.leader().is_some());
+
         if let Some(round) = self.reads.next_round() {
             match self.raft.read(round, &mut self.out) {
                 Ok(()) => {
@@ -519,6 +541,7 @@ impl Core {
                 Err(ReadError::NoLeader | ReadError::TooManyReads) => {}
             }
         }
+
         self.advance_calls();
         self.calls.end_needless_drain();
     }

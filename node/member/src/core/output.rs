@@ -7,7 +7,7 @@
 use crate::core::Core;
 use crate::core::effects::Effects;
 use crate::peer::PeerMessage;
-use quorate_raft::{Message, Notice, Output, ReadFloor, ReadOutcome, RoleKind};
+use quorate_raft::{Notice, Output, ReadFloor, ReadOutcome, RoleKind};
 
 /// A ReadIndex round that takes longer than this is counted as slow, as in etcd.
 const SLOW_READ_MS: u64 = 500;
@@ -25,7 +25,7 @@ impl Core {
             loads,
             notices,
         } = std::mem::take(&mut self.out);
-        let some = !(persist.is_empty()
+        let has_output = !(persist.is_empty()
             && messages.is_empty()
             && after_persist.is_empty()
             && apply.is_empty()
@@ -33,28 +33,24 @@ impl Core {
             && snapshots.is_empty()
             && loads.is_empty()
             && notices.is_empty());
+
         self.resources.waits.begin(&persist, self.time.ms());
         self.effects.persist.extend(persist);
+
+        // These messages depend on no sync.
         self.counts.sent += messages.len() as u64;
         for envelope in messages {
-            let protocol = match &envelope.message {
-                Message::Counted { .. } => Some(8),
-                other => other.is_leaderless().then_some(7),
-            };
-            if protocol.is_some_and(|needed| !self.speaks(envelope.to.0, needed)) {
-                continue;
-            }
-            self.effects
-                .send
-                .push((envelope.to.0, PeerMessage::Raft(envelope)));
+            self.send(envelope.to, PeerMessage::Raft(envelope));
         }
+
+        // These messages, such as votes and acknowledgments, leave only once the write that they
+        // depend on is durable (F1).
         self.persistence.hold(after_persist);
         while let Some(envelope) = self.persistence.release() {
             self.counts.sent += 1;
-            self.effects
-                .send
-                .push((envelope.to.0, PeerMessage::Raft(envelope)));
+            self.send(envelope.to, PeerMessage::Raft(envelope));
         }
+
         self.to_apply.extend(apply);
         self.end_rounds(reads);
         self.effects.snapshots.extend(snapshots);
@@ -62,7 +58,8 @@ impl Core {
         for notice in notices {
             self.notice(&notice);
         }
-        some
+
+        has_output
     }
 
     /// Finishes the confirmed ReadIndex rounds, so that the next one can start immediately. A
@@ -73,6 +70,7 @@ impl Core {
         self.end_rounds(confirmed);
     }
 
+    /// Passes Raft's results to the reads of each round. The reads of a dropped round are retried.
     fn end_rounds(&mut self, reads: Vec<ReadFloor>) {
         let applied = self.applied().index;
         for ReadFloor { read, outcome } in reads {
@@ -91,20 +89,27 @@ impl Core {
         }
     }
 
+    /// Completes the lease requests that are ready, and returns the effects for the driver.
     pub fn take_effects(&mut self) -> Effects {
         self.answer_inquiries();
         self.leases.settle(self.raft.term());
+
         let is_in_burst = self.leads() && self.announcing.is_in_burst(self.time.us());
         self.announcing
-            .sift(&mut self.effects.send, is_in_burst, self.time.us());
+            .delay_announcements(&mut self.effects.send, is_in_burst, self.time.us());
+
+        // A member whose data directory is in doubt sends nothing (N9). The proposals that it was
+        // about to forward become unsent again.
         if self.is_cut_off() {
             for (_, message) in std::mem::take(&mut self.effects.send) {
-                self.take_back(message);
+                self.requeue_proposals_of(message);
             }
         }
+
         std::mem::take(&mut self.effects)
     }
 
+    /// Logs a fact that Raft reports, and updates the components that depend on it.
     fn notice(&mut self, notice: &Notice) {
         match notice {
             Notice::RoleChanged {
@@ -126,7 +131,7 @@ impl Core {
                 }
                 self.leader.changed(self.time.ms());
                 self.probe();
-                self.transfer_observed(*leader);
+                self.handle_leader_change(*leader);
             }
             Notice::TransferAborted { to } => {
                 tracing::warn!(%to, "leadership transfer aborted");

@@ -31,8 +31,9 @@ impl Persistence {
 
     /// Returns the next held message if its write is durable.
     pub fn release(&mut self) -> Option<Envelope> {
-        let ready = self.waiting.pop_front_if(|(id, _)| *id <= self.durable);
-        ready.map(|(_, envelope)| envelope)
+        self.waiting
+            .pop_front_if(|(id, _)| *id <= self.durable)
+            .map(|(_, envelope)| envelope)
     }
 }
 
@@ -40,10 +41,13 @@ impl Core {
     /// Reports that every write up to `up_to` is durable.
     pub fn persisted(&mut self, up_to: PersistId) {
         self.resources.waits.complete(up_to, self.time.ms());
+
+        // The driver reports only the last write of a sync, but Raft must be told about each one.
         for id in self.persistence.durable.0 + 1..=up_to.0 {
             self.raft.persisted(PersistId(id), &mut self.out);
         }
         self.persistence.durable = self.persistence.durable.max(up_to);
+
         // Entries that were applied before this WAL sync can be flushed now. Allow that here,
         // because no further entries may arrive to trigger it.
         if self.persistence.allowed < self.applied().index {

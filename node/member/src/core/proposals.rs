@@ -10,10 +10,11 @@
 //! caller has written since.
 
 use crate::core::input::ProposeReply;
+use crate::peer::Ticket;
 use crate::types::RequestError;
 use quorate_kv::command::stamp;
 use quorate_kv::{Applied, Command, Op};
-use quorate_raft::{Term, mark};
+use quorate_raft::{MemberId, Term, mark};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -77,8 +78,9 @@ impl Proposals {
     /// A leader passes `proposed_ms`, in ms since 1970, which is written into each command.
     pub fn unsent(&mut self, bytes_max: usize, proposed_ms: Option<u64>) -> Vec<(u64, Arc<[u8]>)> {
         let mut bytes = 0;
-        let mut found = Vec::new();
+        let mut batch = Vec::new();
         let mut abandoned = Vec::new();
+
         for counter in &self.unsent {
             let Some(proposal) = self.all.get_mut(counter) else {
                 continue;
@@ -87,21 +89,23 @@ impl Proposals {
                 abandoned.push(*counter);
                 continue;
             }
+
             bytes += proposal.command.len();
-            if bytes > bytes_max && !found.is_empty() {
+            if bytes > bytes_max && !batch.is_empty() {
                 break;
             }
+
             if let Some(unix_ms) = proposed_ms {
                 stamp(&mut proposal.command, unix_ms);
             }
-            found.push((*counter, Arc::clone(&proposal.command)));
+            batch.push((*counter, Arc::clone(&proposal.command)));
         }
 
         for counter in abandoned {
             mark!("proposal: dropped after its caller has left");
             self.answer(counter, Err(RequestError::NoLeader));
         }
-        found
+        batch
     }
 
     pub fn mark_sent(&mut self, counters: impl Iterator<Item = u64>, term: Term) {
@@ -130,14 +134,17 @@ impl Proposals {
         let Some(proposal) = self.all.get_mut(&counter) else {
             return;
         };
+
         let op = Command::decode_shared(&proposal.command).map(|command| command.op);
         if matches!(op, Ok(Op::BackupRecord(_))) {
             return self.answer(counter, Err(RequestError::LeaderChanged));
         }
+
         proposal.sent = None;
         self.unsent.insert(counter);
     }
 
+    /// Fails the proposals that the leader of `term` has rejected, unless they were resent since.
     pub fn refuse(&mut self, counters: Vec<u64>, term: Term, why: &RequestError) {
         for counter in counters {
             let proposal = self.all.get(&counter);
@@ -167,6 +174,7 @@ impl Proposals {
             .filter(|(_, proposal)| proposal.sent.is_some_and(|sent| sent <= term))
             .map(|(counter, _)| *counter)
             .collect();
+
         for counter in lost {
             mark!("proposal: overtaken by a snapshot");
             self.answer(counter, Err(RequestError::LeaderChanged));
@@ -186,6 +194,8 @@ impl Proposals {
 
     /// Fails the proposals that are abandoned or older than `ms_max`, and returns their number.
     pub fn expire(&mut self, now_ms: u64, ms_max: u64, timeout: &RequestError) -> usize {
+        // A proposal that was sent may still be applied, so it gets a timeout. One that is unsent
+        // has certainly failed (N4).
         let error = |proposal: &Proposal| {
             let is_over = proposal.since_ms + ms_max <= now_ms || proposal.is_abandoned();
             is_over.then(|| match proposal.sent {
@@ -193,6 +203,7 @@ impl Proposals {
                 None => RequestError::NoLeader,
             })
         };
+
         // Scan all proposals, because their sequence numbers are not ordered by age: this node's
         // internal proposals always have the highest ones.
         let late: Vec<(u64, RequestError)> = self
@@ -200,6 +211,7 @@ impl Proposals {
             .iter()
             .filter_map(|(counter, proposal)| Some((*counter, error(proposal)?)))
             .collect();
+
         let count = late.len();
         for (counter, error) in late {
             mark!("proposal: expires");
@@ -217,10 +229,10 @@ impl Proposals {
 }
 
 pub struct ForwardedProposal {
-    pub from: u64,
+    pub from: MemberId,
     /// The only term in which this command may be proposed, so that the follower can retry safely.
     pub term: Term,
-    pub counter: u64,
+    pub ticket: Ticket,
     pub command: Arc<[u8]>,
 }
 
@@ -263,8 +275,9 @@ impl Forwarded {
             bytes += proposal.command.len();
             first || bytes <= bytes_max
         };
-        let front = self.waiting.iter().take_while(fits);
-        front
+        self.waiting
+            .iter()
+            .take_while(fits)
             .map(|proposal| Arc::clone(&proposal.command))
             .collect()
     }

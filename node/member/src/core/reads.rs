@@ -149,6 +149,8 @@ impl Reads {
         Some(now_ms.saturating_sub(round.begun_ms))
     }
 
+    /// Handles a round that a quorum has confirmed. Its reads complete once `floor` is applied
+    /// (E7).
     pub fn confirm(&mut self, round: ReadId, floor: LogIndex, applied: LogIndex, now_ms: u64) {
         let Some(mut round) = self.rounds.remove(&round) else {
             return;
@@ -156,8 +158,9 @@ impl Reads {
         self.has_been_confirmed = true;
         self.unconfirmed_since_ms = None;
 
-        let complete = round.reads.extract_if(.., |read| !read.needs_state);
-        self.finish(complete.collect(), &Ok(()));
+        // Some reads need only the confirmation, so they do not wait for the floor.
+        let confirmed_only = round.reads.extract_if(.., |read| !read.needs_state);
+        self.finish(confirmed_only.collect(), &Ok(()));
 
         if floor <= applied {
             self.pass(round, now_ms);
@@ -176,6 +179,7 @@ impl Reads {
         }
     }
 
+    /// Completes the confirmed reads whose floor is at or below `applied`.
     pub fn applied(&mut self, applied: LogIndex, now_ms: u64) {
         while let Some(entry) = self.confirmed.first_entry() {
             if *entry.key() > applied {
@@ -186,6 +190,8 @@ impl Reads {
         }
     }
 
+    /// Fails the reads that are canceled or have waited too long. A read that is in a round gets
+    /// `timeout`, and one that still waits for a round gets `NoLeader`.
     pub fn expire(
         &mut self,
         now_ms: u64,
@@ -195,14 +201,19 @@ impl Reads {
     ) {
         let mut late = Vec::new();
         let mut leaderless = Vec::new();
-        let limit = leaderless_ms_max.unwrap_or(ms_max);
+        let waiting_ms_max = leaderless_ms_max.unwrap_or(ms_max);
+
         // Canceled reads must not fill the queue while it waits for a leader.
         let is_over =
             |read: &WaitingRead, ms| read.since_ms + ms <= now_ms || !read.reply.is_awaited();
-        leaderless.extend(self.waiting.extract_if(.., |read| is_over(read, limit)));
+        leaderless.extend(
+            self.waiting
+                .extract_if(.., |read| is_over(read, waiting_ms_max)),
+        );
         for Round { reads, .. } in self.rounds.values_mut().chain(self.confirmed.values_mut()) {
             late.extend(reads.extract_if(.., |read| is_over(read, ms_max)));
         }
+
         self.finish(late, &Err(timeout.clone()));
         self.finish(leaderless, &Err(RequestError::NoLeader));
     }
@@ -215,6 +226,7 @@ impl Reads {
         self.finish(all, &Err(error.clone()));
     }
 
+    /// Completes a round whose floor has been applied, and records how long it took.
     fn pass(&mut self, round: Round, now_ms: u64) {
         let took_ms = now_ms - round.begun_ms;
         self.quickest_ms = Some(self.quickest_ms.map_or(took_ms, |ms| ms.min(took_ms)));

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 
 pub struct Refusals {
     /// The reason with which each peer last rejected this member.
-    by_peer: BTreeMap<u64, PeerResponse>,
+    by_peer: BTreeMap<MemberId, PeerResponse>,
     verdict: Verdict,
 }
 
@@ -33,7 +33,7 @@ impl Refusals {
     }
 
     fn peers(&self) -> String {
-        let ids = self.by_peer.keys().map(|id| MemberId(*id).to_string());
+        let ids = self.by_peer.keys().map(MemberId::to_string);
         Vec::from_iter(ids).join(",")
     }
 
@@ -45,11 +45,11 @@ impl Refusals {
 impl Core {
     /// Handles a rejection by a peer that this member dialed, or a proof from an incoming peer that
     /// this member is stale.
-    pub(super) fn refused(&mut self, by: u64, why: HelloRefusal) {
-        let said = match why {
+    pub(super) fn refused(&mut self, by: MemberId, why: HelloRefusal) {
+        let response = match why {
             HelloRefusal::Removed => PeerResponse::Removed,
             HelloRefusal::OtherDirectory => PeerResponse::OtherDirectory,
-            HelloRefusal::Stale(seen) if self.config.life.is_outlived_by(by, &seen) => {
+            HelloRefusal::Stale(seen) if self.config.life.is_outlived_by(by.0, &seen) => {
                 PeerResponse::LaterStart
             }
             // These rejections are temporary, or say nothing about this member's data directory.
@@ -63,9 +63,11 @@ impl Core {
             | HelloRefusal::FeatureLevel(_)
             | HelloRefusal::Busy => return,
         };
+
+        // `weigh_refusals` forgets the rejections of peers that count as connected.
         self.connected.remove(&by);
-        if self.refusals.by_peer.insert(by, said) != Some(said) {
-            tracing::warn!(by = %MemberId(by), reason = %why, "a peer rejected this member");
+        if self.refusals.by_peer.insert(by, response) != Some(response) {
+            tracing::warn!(%by, reason = %why, "a peer rejected this member");
         }
         self.weigh_refusals();
     }
@@ -79,22 +81,29 @@ impl Core {
         if self.refusals.by_peer.is_empty() && self.refusals.verdict == Verdict::TakePart {
             return;
         }
-        let others = self.raft.membership().all_voters();
-        let others = others.filter(|id| *id != self.raft.id()).map(|id| {
+
+        let voters = self.raft.membership().all_voters();
+        let others = voters.filter(|id| *id != self.raft.id()).map(|id| {
             let accepted = connected
-                .contains_key(&id.0)
+                .contains_key(&id)
                 .then_some(PeerResponse::Accepted);
-            let refused = self.refusals.by_peer.get(&id.0).copied();
+            let refused = self.refusals.by_peer.get(&id).copied();
             refused.or(accepted).unwrap_or(PeerResponse::Nothing)
         });
         // Even an unknown peer can prove that this data directory is an outdated copy.
-        let said = self.refusals.by_peer.values().copied();
-        let proofs = said.filter(|said| *said == PeerResponse::LaterStart);
+        let proofs = self
+            .refusals
+            .by_peer
+            .values()
+            .copied()
+            .filter(|response| *response == PeerResponse::LaterStart);
         let others: Vec<PeerResponse> = others.chain(proofs).collect();
+
         let verdict = judge(&others);
         if verdict == self.refusals.verdict {
             return;
         }
+
         self.refusals.verdict = verdict;
         mark!("life: doubted by a peer", verdict == Verdict::StayOut);
         match verdict {
@@ -123,11 +132,11 @@ impl Core {
         }
     }
 
-    pub(super) fn is_said_to_be_removed(&self) -> bool {
+    pub(super) fn is_reported_removed(&self) -> bool {
         self.refusals
             .by_peer
             .values()
-            .any(|said| *said == PeerResponse::Removed)
+            .any(|response| *response == PeerResponse::Removed)
     }
 
     /// Returns whether this member must neither send nor process peer messages.

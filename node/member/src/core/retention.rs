@@ -67,6 +67,7 @@ impl Core {
         if let Some(up_to) = unloaded {
             self.raft.unload(up_to);
         }
+
         let spare = self.spare_index();
         if unloaded.is_some() || spare.0 >= self.raft.trimmed().0 + TRIM_STEP {
             self.trim_unneeded();
@@ -87,11 +88,15 @@ impl Core {
         LogIndex(self.applied().index.0.saturating_sub(kept))
     }
 
+    /// Drops the entries that need not be kept, and those that exceed the disk budget.
     fn trim_unneeded(&mut self) {
-        let held = self.held_by_peers();
-        let mut up_to = self.spare_index().min(held);
+        let held_by_peers = self.held_by_peers();
+        let mut up_to = self.spare_index().min(held_by_peers);
+
+        // The disk budget overrides what peers need. A peer that then lacks entries gets a
+        // snapshot.
         let retention = &mut self.retention;
-        let bytes_max = match held < self.raft.unloaded() {
+        let bytes_max = match held_by_peers < self.raft.unloaded() {
             true => retention.budget.catching_up_bytes,
             false => retention.budget.usual_bytes,
         };
@@ -99,6 +104,7 @@ impl Core {
         while let Some((last, _)) = retention.on_disk.pop(bytes_max) {
             up_to = up_to.max(last);
         }
+
         self.trim(up_to);
     }
 
@@ -126,6 +132,7 @@ impl Core {
     pub fn loaded(&mut self, wanted: &LoadWanted, entries: Result<Vec<Entry>, String>) {
         let LoadWanted { to, first, .. } = *wanted;
         let entries = entries.unwrap_or_else(|error| {
+            // Trimming the unreadable entry makes Raft send a snapshot instead.
             if first.index > self.raft.trimmed() {
                 mark!("log: an entry cannot be read back");
                 tracing::warn!(
@@ -138,6 +145,7 @@ impl Core {
             }
             Vec::new()
         });
+
         self.raft.loaded(to, entries, &mut self.out);
     }
 
@@ -173,9 +181,11 @@ impl Core {
         } else {
             log.segment_bytes()
         };
+
         if is_disk_short || self.exchanging {
             return;
         }
+
         log.seal_through(index);
         if log.awaits_seal() {
             mark!("history: sealed early");

@@ -6,7 +6,7 @@
 //! `docs/internals/serving.md` gives the reasons for the rules.
 
 use crate::core::Core;
-use crate::peer::{PeerMessage, ServingReport};
+use crate::peer::{PeerMessage, ServingReport, TimedReport};
 use crate::serving::Serving;
 use crate::types::{CatchUp, Phase};
 use quorate_raft::{LogIndex, MemberId, mark, quorum};
@@ -51,15 +51,18 @@ struct Facts {
 fn serving(facts: &Facts, before: Serving, election_ms: u64) -> Serving {
     let limit_ms = LAG_ELECTIONS * election_ms;
     let is_lagging = facts.lag_ms.is_some_and(|ms| ms >= limit_ms);
+
     // A member that is out only for its full volume has kept serving.
     let before = match before {
         Serving::Out if facts.has_lone_full_volume => Serving::Serving,
         _ => before,
     };
+    // A member that is still starting is not reported as behind.
     let catching_up = match before {
         Serving::Starting => Serving::Starting,
         _ => Serving::Behind,
     };
+
     if facts.is_out {
         Serving::Out
     } else if facts.is_leaving {
@@ -73,6 +76,7 @@ fn serving(facts: &Facts, before: Serving, election_ms: u64) -> Serving {
             Some(_) | None => Serving::NoQuorum,
         }
     } else if before == Serving::Starting && !facts.has_leader && facts.others_viable_ms.is_none() {
+        // The other voters are no quorum either, so connections must not wait for the start to end.
         Serving::NoQuorum
     } else if facts.is_installing_snapshot || is_lagging && !facts.most_lag {
         catching_up
@@ -80,8 +84,10 @@ fn serving(facts: &Facts, before: Serving, election_ms: u64) -> Serving {
         // Load alone must not send the clients of a quorum away.
         Serving::Stalled
     } else if facts.lag_ms.is_none() && facts.uncommitted_ms >= limit_ms {
+        // Reads work and this member does not lag, but the cluster commits nothing.
         Serving::Stalled
     } else if facts.is_current || before == Serving::Serving {
+        // Only a quick read round lets a member serve again. One that serves already needs none.
         match facts.has_lone_stalled_disk {
             _ if facts.has_lone_full_volume => Serving::Out,
             true => Serving::DiskStalled,
@@ -100,13 +106,18 @@ pub struct ServingWatch {
     /// Since when clients have had to use another member.
     without_clients_since_ms: Option<u64>,
     /// The peers whose hosts respond, but on which no member runs.
-    refusing: BTreeSet<u64>,
-    /// The last report of each peer, and when it arrived.
-    reports: BTreeMap<u64, (u64, ServingReport)>,
+    refusing: BTreeSet<MemberId>,
+    /// The last report of each peer.
+    reports: BTreeMap<MemberId, TimedReport<ServingReport>>,
     own_report: ServingReport,
     others_viable_since_ms: Option<u64>,
-    /// The commit index, and since when later entries have been waiting.
-    commit: (LogIndex, u64),
+    commit: CommitWait,
+}
+
+/// The commit index, and since when later entries have been waiting.
+struct CommitWait {
+    index: LogIndex,
+    waiting_since_ms: u64,
 }
 
 impl ServingWatch {
@@ -119,7 +130,10 @@ impl ServingWatch {
             reports: BTreeMap::new(),
             own_report: ServingReport::default(),
             others_viable_since_ms: None,
-            commit: (LogIndex(0), 0),
+            commit: CommitWait {
+                index: LogIndex(0),
+                waiting_since_ms: 0,
+            },
         }
     }
 
@@ -130,7 +144,7 @@ impl ServingWatch {
 
 impl Core {
     /// Sets the peers whose hosts respond, but on which no member runs.
-    pub fn set_refusing(&mut self, refusing: BTreeSet<u64>) {
+    pub fn set_refusing(&mut self, refusing: BTreeSet<MemberId>) {
         self.serving.refusing = refusing;
     }
 
@@ -138,28 +152,30 @@ impl Core {
         self.serving.is_quarantined = is_quarantined;
     }
 
-    pub(super) fn hear_serving(&mut self, from: u64, report: ServingReport) {
+    pub(super) fn record_serving_report(&mut self, from: MemberId, report: ServingReport) {
         let now_ms = self.time.ms();
         let kept_ms = REMOVAL_ELECTIONS * self.config.election_ms;
         let reports = &mut self.serving.reports;
-        reports.retain(|_, (at_ms, _)| now_ms < *at_ms + kept_ms);
-        reports.insert(from, (now_ms, report));
+        reports.retain(|_, last| now_ms < last.at_ms + kept_ms);
+        reports.insert(
+            from,
+            TimedReport {
+                at_ms: now_ms,
+                report,
+            },
+        );
     }
 
     /// Returns the report of a peer, unless two of its pings were missed.
-    pub(super) fn serving_report_of(&self, id: u64) -> Option<ServingReport> {
-        let (at_ms, report) = *self.serving.reports.get(&id)?;
+    pub(super) fn serving_report_of(&self, id: MemberId) -> Option<ServingReport> {
+        let TimedReport { at_ms, report } = *self.serving.reports.get(&id)?;
         let config = &self.config;
         (self.time.ms() < at_ms + config.election_ms + 2 * config.tick_ms).then_some(report)
     }
 
     pub(super) fn share_serving(&mut self) {
         let report = self.serving.own_report;
-        for peer in Vec::from_iter(self.connected.keys().copied()) {
-            if self.speaks(peer, 7) {
-                self.send(peer, PeerMessage::Serving { report });
-            }
-        }
+        self.broadcast(&PeerMessage::Serving { report });
     }
 
     /// Starts a read round that measures this member, unless it takes no requests.
@@ -180,16 +196,16 @@ impl Core {
 
     /// Returns how long the log has had uncommitted entries while the commit index stood still.
     pub(super) fn uncommitted_ms(&self) -> u64 {
-        self.time.ms() - self.serving.commit.1
+        self.time.ms() - self.serving.commit.waiting_since_ms
     }
 
     /// Returns whether the other voters may be a quorum, without those that are down or `unfit`.
-    pub(super) fn others_may_be_quorum(&self, is_unfit: impl Fn(u64) -> bool) -> bool {
+    pub(super) fn others_may_be_quorum(&self, is_unfit: impl Fn(MemberId) -> bool) -> bool {
         let membership = self.raft.membership();
         // A firewall can refuse the connections to a peer whose own connection works.
         let is_down =
             |id| self.serving.refusing.contains(&id) && self.serving_report_of(id).is_none();
-        let may_count = |MemberId(id)| id != self.id() && !is_down(id) && !is_unfit(id);
+        let may_count = |id| id != self.id() && !is_down(id) && !is_unfit(id);
         // A member that has just joined knows no voter yet.
         membership.voters.is_empty() || quorum::agrees(membership, may_count)
     }
@@ -198,13 +214,20 @@ impl Core {
     pub fn update_serving(&mut self) {
         let now_ms = self.time.ms();
         let election_ms = self.config.election_ms;
+
+        // The wait for a commit restarts when the commit index moves, or no entry is uncommitted.
         let commit = self.raft.commit();
-        if commit != self.serving.commit.0 || commit == self.raft.last().index {
-            self.serving.commit = (commit, now_ms);
+        if commit != self.serving.commit.index || commit == self.raft.last().index {
+            self.serving.commit = CommitWait {
+                index: commit,
+                waiting_since_ms: now_ms,
+            };
         }
+
+        // A peer that sends no report may have a quorum.
         let lacks_quorum = |id| self.serving_report_of(id).is_some_and(|it| !it.has_quorum);
         let is_viable = self.others_may_be_quorum(lacks_quorum);
-        hold(&mut self.serving.others_viable_since_ms, is_viable, now_ms);
+        track_since(&mut self.serving.others_viable_since_ms, is_viable, now_ms);
 
         let quickest_ms = self.reads.take_quickest_ms();
         let facts = self.facts(quickest_ms);
@@ -215,16 +238,20 @@ impl Core {
         self.serving.state = state;
 
         let since_ms = &mut self.serving.without_clients_since_ms;
-        hold(since_ms, !state.keeps_clients(), now_ms);
+        track_since(since_ms, !state.keeps_clients(), now_ms);
         // Requests can arrive until the clients have learned that they must leave.
         let have_left = since_ms.is_some_and(|ms| now_ms >= ms + election_ms / 4);
+
         let report = ServingReport {
             has_quorum: self.has_quorum(),
             is_lagging: facts.lag_ms.is_some_and(|ms| ms >= election_ms),
             is_leaving: facts.is_leaving,
             is_drained: have_left && self.proposals.len() == 0 && self.reads.len() == 0,
             is_damaged: self.is_healing() || self.is_repairing(),
-            removes: self.calls.draining.map_or(0, |(id, _)| id),
+            removes: self
+                .calls
+                .draining
+                .map_or(MemberId(0), |draining| draining.member),
         };
         if std::mem::replace(&mut self.serving.own_report, report) != report {
             self.share_serving();
@@ -243,13 +270,13 @@ impl Core {
     fn facts(&self, quickest_ms: Option<u64>) -> Facts {
         let now_ms = self.time.ms();
         let is_quick = quickest_ms.is_some_and(|ms| ms < self.config.election_ms);
-        let keeps_up = |MemberId(id)| {
-            id != self.id() && self.serving_report_of(id).is_none_or(|it| !it.is_lagging)
-        };
+        let keeps_up =
+            |id| id != self.id() && self.serving_report_of(id).is_none_or(|it| !it.is_lagging);
         let lag_ms = self.reads.lag_ms(now_ms);
         let membership = self.raft.membership();
         let is_member = matches!(self.phase(), Phase::Joined | Phase::Stopping);
         let resources = &self.resources.published;
+
         Facts {
             is_out: !is_member || resources.sheds_clients,
             has_lone_full_volume: resources.is_full,
@@ -271,14 +298,16 @@ impl Core {
     fn expects_removal(&self) -> bool {
         let valid_ms = REMOVAL_ELECTIONS * self.config.election_ms;
         let mut reports = self.serving.reports.values();
-        self.calls.draining.is_some_and(|(id, _)| id == self.id())
-            || reports.any(|(at_ms, report)| {
+        self.calls
+            .draining
+            .is_some_and(|draining| draining.member == self.id())
+            || reports.any(|TimedReport { at_ms, report }| {
                 report.removes == self.id() && self.time.ms() < at_ms + valid_ms
             })
     }
 
     /// Returns whether a member has sent its clients away and has finished their requests.
-    pub(super) fn is_drained(&self, id: u64) -> bool {
+    pub(super) fn is_drained(&self, id: MemberId) -> bool {
         match id == self.id() {
             true => self.serving.own_report.is_drained,
             false => self.serving_report_of(id).is_some_and(|it| it.is_drained),
@@ -287,7 +316,7 @@ impl Core {
 }
 
 /// Tracks since when a condition has held.
-pub(super) fn hold(since_ms: &mut Option<u64>, holds: bool, now_ms: u64) {
+pub(super) fn track_since(since_ms: &mut Option<u64>, holds: bool, now_ms: u64) {
     *since_ms = holds.then(|| since_ms.unwrap_or(now_ms));
 }
 

@@ -27,7 +27,7 @@ impl Core {
     /// messages is rejected, and is sent again (D5).
     pub fn judge_snapshot(
         &self,
-        from: u64,
+        from: MemberId,
         term: Term,
         meta: &SnapshotMeta,
     ) -> Result<(), &'static str> {
@@ -37,11 +37,13 @@ impl Core {
         if self.differs_from(from) {
             return Err("the sender has another history");
         }
+
         // A snapshot may replace a damaged state even if it contains no new entries.
         if term == self.raft.term() && self.can_replace_history(meta.last) {
             return Ok(());
         }
-        let refused = self.raft.refuses_snapshot(MemberId(from), term, meta);
+
+        let refused = self.raft.refuses_snapshot(from, term, meta);
         refused.map_or(Ok(()), Err)
     }
 
@@ -63,7 +65,7 @@ impl Core {
     }
 
     /// Returns whether a message is from the current leader and would not end its leadership.
-    pub(super) fn is_of_leader(&self, envelope: &Envelope) -> bool {
+    pub(super) fn is_from_current_leader(&self, envelope: &Envelope) -> bool {
         let is_leader = self.raft.leader() == Some(envelope.from);
         let stays = !matches!(envelope.message, Message::TimeoutNow);
         is_leader && stays && envelope.term == self.raft.term()
@@ -81,8 +83,7 @@ impl Core {
 
     /// Passes a snapshot to Raft, once its state is installed and the log on disk starts after it.
     /// Returns whether Raft has accepted it.
-    pub fn install_snapshot(&mut self, from: u64, term: Term, meta: SnapshotMeta) -> bool {
-        let from = MemberId(from);
+    pub fn install_snapshot(&mut self, from: MemberId, term: Term, meta: SnapshotMeta) -> bool {
         match self.raft.install_snapshot(from, term, meta, &mut self.out) {
             InstallOutcome::Installed => {
                 self.log_replaced();

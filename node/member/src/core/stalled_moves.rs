@@ -22,7 +22,7 @@ const RETRY_MS: u64 = 1_000;
 pub type Deadlines = BTreeMap<u64, u64>;
 
 /// Returns the ID of a keyspace's pending move, the step that rolls it back, and the delay in ms.
-fn undo(keyspace: &Keyspace) -> Option<(u64, MoveStep, u64)> {
+fn rollback_of(keyspace: &Keyspace) -> Option<(u64, MoveStep, u64)> {
     match keyspace.stage {
         Stage::Frozen { move_id } => Some((move_id, MoveStep::Thaw, FROZEN_MS_MAX)),
         Stage::Filling { .. } if keyspace.generation == keyspace.id => {
@@ -37,14 +37,17 @@ impl Core {
     pub(super) fn undo_stalled_moves(&mut self) {
         let table = self.store.reader().keyspaces();
         let now_ms = self.time.ms();
-        let before = std::mem::take(&mut self.stalled_moves);
+
+        // The map is rebuilt, which drops the deadlines of moves that have ended.
+        let deadlines = std::mem::take(&mut self.stalled_moves);
         for keyspace in table.moving() {
-            let Some((move_id, step, timeout_ms)) = undo(keyspace) else {
+            let Some((move_id, step, timeout_ms)) = rollback_of(keyspace) else {
                 continue;
             };
             let name = Arc::clone(&keyspace.name);
             let generation = keyspace.generation;
-            let mut due_ms = *before.get(&generation).unwrap_or(&(now_ms + timeout_ms));
+            let mut due_ms = *deadlines.get(&generation).unwrap_or(&(now_ms + timeout_ms));
+
             if now_ms >= due_ms && self.leads() {
                 let action = if matches!(step, MoveStep::Thaw) {
                     mark!("keyspace: the leader thaws it");
@@ -54,6 +57,7 @@ impl Core {
                     "removing its empty copy from this cluster"
                 };
                 tracing::warn!(keyspace = &*name, "a move has stalled; {action}");
+
                 let op = KeyspaceOp::Move {
                     name,
                     generation,
@@ -63,6 +67,7 @@ impl Core {
                 self.propose_unawaited(&Caller::NODE, Op::Keyspace(op));
                 due_ms = now_ms + RETRY_MS;
             }
+
             self.stalled_moves.insert(generation, due_ms);
         }
     }

@@ -23,10 +23,17 @@ pub enum Verdict {
     Stale,
 }
 
+/// Returns the verdict for the other voters' responses. The first matching rule wins.
 pub fn judge(others: &[PeerResponse]) -> Verdict {
-    let count = |wanted| others.iter().filter(|said| **said == wanted).count();
+    let count = |wanted| {
+        others
+            .iter()
+            .filter(|response| **response == wanted)
+            .count()
+    };
     // With no other voters, no majority is possible, so only proof of a later start counts.
     let majority = others.len() / 2 + 1;
+
     if count(PeerResponse::LaterStart) > 0 || count(PeerResponse::OtherDirectory) >= majority {
         Verdict::Stale
     } else if count(PeerResponse::Removed) >= majority {

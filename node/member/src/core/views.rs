@@ -45,10 +45,11 @@ impl Core {
                 last_contact: peer.and_then(|peer| Some(tick * peer.silent_ticks?)),
                 snapshotting: peer.is_some_and(|peer| peer.snapshotting),
                 repairing: peer.is_some_and(|peer| peer.repairing),
-                connected: self.connected.contains_key(&member.id),
+                connected: self.connected.contains_key(&MemberId(member.id)),
             }
         };
-        let me = self.id();
+
+        let me = self.id().0;
         self.members
             .iter()
             .filter(|member| member.id != me || leads)
@@ -57,8 +58,8 @@ impl Core {
     }
 
     /// Returns whether the latest membership in the log has this member, even if it is not applied.
-    pub fn is_in_log(&self, id: u64) -> bool {
-        self.raft.membership().contains(MemberId(id))
+    pub fn is_in_log(&self, id: MemberId) -> bool {
+        self.raft.membership().contains(id)
     }
 
     pub(super) fn votes(&self) -> bool {
@@ -95,14 +96,16 @@ impl Core {
         let (membership_index, membership_settled) = self.membership_shown(&status);
         let learner = !self.votes();
         // An empty member list, as in a member that has just joined, does not make it a learner.
-        let is_listed_so = |me: &Member| me.id == self.id() && me.learner && !me.becomes_voter;
+        let is_listed_as_standby =
+            |me: &Member| me.id == self.id().0 && me.learner && !me.becomes_voter;
+
         MemberStatus {
             phase: self.phase(),
             serving: self.serving.state(),
             catch_up: self.catch_up(),
             cluster_id: self.cluster_id(),
             cluster_uuid: Some(self.config.cluster_uuid),
-            member_id: self.id(),
+            member_id: self.id().0,
             directory_id: self.config.directory_id,
             incarnation: self.config.incarnation,
             epoch: self.config.epoch,
@@ -114,7 +117,7 @@ impl Core {
                 RoleKind::Follower if learner => Role::Learner,
                 RoleKind::Follower => Role::Follower,
             },
-            is_standby: learner && !self.was_voter && self.members.iter().any(is_listed_so),
+            is_standby: learner && !self.was_voter && self.members.iter().any(is_listed_as_standby),
             commit: status.commit.0,
             applied: self.applied().index.0,
             durable: status.durable.0,

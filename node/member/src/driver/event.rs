@@ -6,27 +6,30 @@ use crate::peer::PeerMessage;
 use crate::reply::Reply;
 use crate::transport::SnapshotTurn;
 use quorate_kv as kv;
-use quorate_raft::{Entry, LoadWanted, LogIndex, PersistId, SnapshotMeta, Term};
+use quorate_raft::{Entry, LoadWanted, LogIndex, MemberId, PersistId, SnapshotMeta, Term};
 use quorate_storage::revision_log::SnapshotReceiver;
 
 pub enum Event {
     /// An input that is passed directly to the core.
     Input(Input),
     Messages {
-        from: u64,
+        from: MemberId,
         messages: Vec<PeerMessage>,
         /// The memory budget that the messages hold until they are handled.
         held: Held,
     },
     /// A peer has connected to this member and reported its peer URLs.
-    PeerConnected { peer: u64, peer_urls: Vec<String> },
+    PeerConnected {
+        peer: MemberId,
+        peer_urls: Vec<String>,
+    },
     /// Every write up to this one is durable.
     Persisted(PersistId),
     /// Entries were read from the WAL for a peer.
     Loaded(LoadWanted, std::io::Result<Vec<Entry>>),
     /// A snapshot transfer to a peer has ended. On success, `outcome` is the snapshot's last index.
     SnapshotSent {
-        to: u64,
+        to: MemberId,
         outcome: Result<LogIndex, ()>,
     },
     /// A complete snapshot has arrived and waits to be installed.
@@ -48,7 +51,7 @@ impl Event {
 
 /// A complete snapshot, verified and durable, that waits to be installed.
 pub struct ReceivedSnapshot {
-    pub from: u64,
+    pub from: MemberId,
     pub term: Term,
     pub meta: SnapshotMeta,
     pub receiver: SnapshotReceiver,

@@ -68,7 +68,7 @@ use crate::serving::Serving;
 use crate::transport::Transport;
 use crate::types::{CatchUp, MemberStatus, RequestError};
 use quorate_base::env::locks::Mutex;
-use quorate_raft::{EntryId, mark};
+use quorate_raft::{EntryId, MemberId, mark};
 use quorate_storage::space::released_bytes_max;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -111,9 +111,9 @@ pub struct Driver {
     pub kept: Kept,
     pub apply_times: ApplyTimes,
     /// The URLs that peers have reported. They are needed until a peer's addition is applied here.
-    hints: BTreeMap<u64, Vec<String>>,
+    hints: BTreeMap<MemberId, Vec<String>>,
     /// The removed members whose connections, hints and metrics have been cleaned up.
-    gone: BTreeSet<u64>,
+    gone: BTreeSet<MemberId>,
     peers_changed: bool,
     /// The clock for all of this member's timeouts. It excludes pauses of the process.
     time: OwnTime,

@@ -7,6 +7,7 @@ use crate::driver::{Driver, Ended};
 use crate::peer::{Lane, PeerMessage};
 use crate::transport::Sent;
 use crate::types::Role;
+use quorate_raft::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,14 +18,21 @@ const TOGETHER_BYTES: usize = 1 << 20;
 
 impl Driver {
     pub(super) fn refresh_connected(&mut self) {
-        let ids = self.core.members().iter().map(|member| member.id);
+        let ids = self.core.members().iter().map(|member| MemberId(member.id));
         let hinted = self.hints.keys().copied();
-        let recorded = self.history.local.addresses.by_member.keys().copied();
-        let ids: BTreeSet<u64> = ids.chain(hinted).chain(recorded).collect();
+        let recorded = self
+            .history
+            .local
+            .addresses
+            .by_member
+            .keys()
+            .copied()
+            .map(MemberId);
+        let ids: BTreeSet<MemberId> = ids.chain(hinted).chain(recorded).collect();
         let clock_ms = self.shared.clock.monotonic_ns() / 1_000_000;
         let mut connected = BTreeMap::new();
         let mut capabilities = Vec::new();
-        let is_refused = |id: &u64| self.transport.is_refused(*id);
+        let is_refused = |id: &MemberId| self.transport.is_refused(*id);
         let refusing = ids.iter().copied().filter(is_refused).collect();
         self.core.set_refusing(refusing);
         for id in ids {
@@ -84,8 +92,13 @@ impl Driver {
     fn save_addresses(&mut self) {
         let saved = &mut self.history.local.addresses;
         let mut addresses = saved.clone();
-        addresses.by_member.extend(self.transport.addresses());
-        addresses.by_member.retain(|id, _| !self.gone.contains(id));
+        let reached = self.transport.addresses().into_iter();
+        addresses
+            .by_member
+            .extend(reached.map(|(id, address)| (id.0, address)));
+        addresses
+            .by_member
+            .retain(|id, _| !self.gone.contains(&MemberId(*id)));
         if addresses != *saved {
             saved.clone_from(&addresses);
             let disk = Arc::clone(&self.history.disk);
@@ -117,8 +130,8 @@ impl Driver {
         self.core.set_reading(reading);
     }
 
-    pub(super) fn send(&mut self, messages: Vec<(u64, PeerMessage)>) {
-        let mut frames: BTreeMap<(Lane, u64), Vec<u8>> = BTreeMap::new();
+    pub(super) fn send(&mut self, messages: Vec<(MemberId, PeerMessage)>) {
+        let mut frames: BTreeMap<(Lane, MemberId), Vec<u8>> = BTreeMap::new();
         for (to, message) in messages {
             let lane = message.lane();
             if !message.is_sent_once() {
@@ -156,22 +169,24 @@ impl Driver {
             .members
             .values()
             .filter(|member| !member.peer_urls.is_empty());
-        peers.extend(known.map(|member| (member.id, member.peer_urls.clone())));
+        peers.extend(known.map(|member| (MemberId(member.id), member.peer_urls.clone())));
         // Damage can roll the state back to before a peer was added, or before it has moved.
         for (id, address) in &self.history.local.addresses.by_member {
-            if self.core.is_repairing() || !peers.contains_key(id) && self.core.is_in_log(*id) {
-                let urls = peers.entry(*id).or_default();
+            let id = MemberId(*id);
+            if self.core.is_repairing() || !peers.contains_key(&id) && self.core.is_in_log(id) {
+                let urls = peers.entry(id).or_default();
                 if !urls.contains(&address.url) {
                     urls.push(address.url.clone());
                 }
             }
         }
-        peers.retain(|id, _| *id != self.core.id() && !members.removed.contains(id));
-        let gone: Vec<u64> = members.removed.difference(&self.gone).copied().collect();
+        peers.retain(|id, _| *id != self.core.id() && !members.removed.contains(&id.0));
+        let removed = members.removed.iter().copied().map(MemberId);
+        let gone = Vec::from_iter(removed.filter(|id| !self.gone.contains(id)));
         for id in gone {
             self.hints.remove(&id);
             self.transport.disconnect(id);
-            self.metrics.network.forget(self.core.id(), id);
+            self.metrics.network.forget(self.core.id().0, id.0);
             self.shared.time.lock().note_removal(id);
             self.gone.insert(id);
         }

@@ -12,7 +12,7 @@ use prometheus::Histogram;
 use quorate_base::codec::{MEMBERSHIP_IDS_MAX, Reader};
 use quorate_base::env::Disk;
 use quorate_base::env::threads::wait_for;
-use quorate_raft::{LogIndex, SnapshotMeta};
+use quorate_raft::{LogIndex, MemberId, SnapshotMeta};
 use quorate_storage::revision_log::{AppliedMark, Error, SnapshotId, SnapshotReceiver};
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub fn decode_meta(bytes: &[u8]) -> Option<SnapshotMeta> {
 
 pub struct Receiving {
     shared: Arc<Shared>,
-    from: u64,
+    from: MemberId,
     offer: SnapshotOffer,
     turn: SnapshotTurn,
     receiver: SnapshotReceiver,
@@ -37,7 +37,7 @@ impl Receiving {
     pub fn begin(
         shared: Arc<Shared>,
         disk: Arc<dyn Disk>,
-        from: u64,
+        from: MemberId,
         offer: SnapshotOffer,
         turn: SnapshotTurn,
         beat: Beat<'_>,

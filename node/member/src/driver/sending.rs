@@ -5,7 +5,7 @@ use crate::transport::{Local, Route, SnapshotOffer, TransferError, send_snapshot
 use quorate_base::codec::Codec;
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::threads::sleep;
-use quorate_raft::{LogIndex, SnapshotMeta, Term};
+use quorate_raft::{LogIndex, MemberId, SnapshotMeta, Term};
 use quorate_storage::revision_log::{Snapshot, Snapshotter};
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub struct Taken {
 pub struct Sending {
     pub shared: Arc<Shared>,
     pub local: Local,
-    pub to: u64,
+    pub to: MemberId,
     pub route: Route,
     pub term: Term,
     pub at_least: LogIndex,

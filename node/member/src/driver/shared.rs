@@ -7,6 +7,7 @@ use crate::driver::pace::{Pace, Syncs};
 use crate::driver::turns::Turns;
 use crate::driver::volume::Volume;
 use crate::metrics::Metrics;
+use crate::peer::TimedReport;
 use crate::quarantine::Quarantine;
 use crate::serving::{Clients, Serving};
 use crate::types::MemberStatus;
@@ -16,7 +17,9 @@ use quorate_base::env::Clock;
 use quorate_base::env::locks::Mutex;
 use quorate_base::feature_level::FeatureLevel;
 use quorate_kv as kv;
+use quorate_raft::MemberId;
 use quorate_storage::revision_log::{Hold, Verified};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
@@ -66,24 +69,27 @@ pub struct Shared {
 /// Returns an encoded report for the peers. The event loop calls it, so it must not wait.
 pub type Reporter = Arc<dyn Fn() -> Option<Arc<[u8]>> + Send + Sync>;
 
+/// A peer's report, with the time of its arrival according to [`Shared::now_ms`].
+pub type EncodedReport = TimedReport<Arc<[u8]>>;
+
 /// What the members tell each other about their health, as opaque bytes.
 #[derive(Default)]
 pub struct HealthReports {
     pub own: Option<Reporter>,
-    /// The last report of each peer, with the monotonic time of its arrival.
-    pub heard: std::collections::BTreeMap<u64, (u64, Arc<[u8]>)>,
+    /// The last report of each peer.
+    pub heard: BTreeMap<MemberId, EncodedReport>,
 }
 
 /// What the members tell each other about the backup, as opaque bytes.
 #[derive(Default)]
 pub struct BackupReports {
     pub own: Option<Reporter>,
-    /// The last report that has arrived, with its sender and the monotonic time.
-    pub heard: Option<(u64, u64, Arc<[u8]>)>,
+    /// The last report that has arrived, with its sender.
+    pub heard: Option<(MemberId, EncodedReport)>,
     /// This member's backup settings, which it sends to its leader.
     pub own_settings: Option<Arc<[u8]>>,
-    /// The last backup settings that each peer has sent, with the monotonic time.
-    pub settings: std::collections::BTreeMap<u64, (u64, Arc<[u8]>)>,
+    /// The last backup settings that each peer has sent.
+    pub settings: BTreeMap<MemberId, EncodedReport>,
     /// The replicated backup record when the member stopped, for its last upload.
     pub last_record: Option<String>,
     /// A client wants the archive checked. A follower passes this on to the leader.

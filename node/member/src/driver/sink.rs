@@ -12,7 +12,7 @@ use crate::driver::room::MessageBudget;
 use crate::driver::shared::Shared;
 use crate::driver::timed::time_syncs;
 use crate::metrics::{Metrics, PeerMetrics};
-use crate::peer::{ForwardRefusal, HelloRefusal, PeerMessage};
+use crate::peer::{ForwardRefusal, HelloRefusal, PeerMessage, TimedReport};
 use crate::transport::{Beat, IncomingSnapshot, Sink, SnapshotOffer, SnapshotTurn, TransferError};
 use quorate_base::env::Disk;
 use quorate_base::env::locks::Mutex;
@@ -34,13 +34,13 @@ pub struct PeerSink {
     shared: Arc<Shared>,
     metrics: Arc<Metrics>,
     /// The counters of each peer that has been connected.
-    counters: Mutex<BTreeMap<u64, PeerMetrics>>,
+    counters: Mutex<BTreeMap<MemberId, PeerMetrics>>,
     room: MessageBudget,
     seen: Arc<Mutex<PeersSeen>>,
     /// The last rejected incarnation of each peer, so that a rejection is logged only once.
-    reported: Mutex<BTreeMap<u64, PeerIncarnation>>,
+    reported: Mutex<BTreeMap<MemberId, PeerIncarnation>>,
     /// When each peer's invalid commands were last logged, in ms.
-    complained: Mutex<BTreeMap<u64, u64>>,
+    complained: Mutex<BTreeMap<MemberId, u64>>,
     disk: Arc<dyn Disk>,
 }
 
@@ -72,7 +72,7 @@ impl PeerSink {
     }
 
     /// Removes the forwarded commands that must not be proposed, and queues a rejection for them.
-    fn check_forward(&self, from: u64, message: &mut PeerMessage) {
+    fn check_forward(&self, from: MemberId, message: &mut PeerMessage) {
         let PeerMessage::Forward { term, commands } = message else {
             return;
         };
@@ -81,33 +81,33 @@ impl PeerSink {
         let is_short = self.shared.lacks_space();
         let mut inadmissible = Vec::new();
         let mut no_space = Vec::new();
-        commands.retain(|(counter, command)| {
-            match kv::admit(command, from, bytes_max) {
-                Ok(added_bytes) if added_bytes > 0 && is_short => no_space.push(*counter),
+        commands.retain(|(ticket, command)| {
+            match kv::admit(command, from.0, bytes_max) {
+                Ok(added_bytes) if added_bytes > 0 && is_short => no_space.push(*ticket),
                 Ok(_) => return true,
                 Err(why) => {
-                    inadmissible.push(*counter);
+                    inadmissible.push(*ticket);
                     self.complain(from, &why);
                 }
             }
             false
         });
-        for (why, counters) in [
+        for (why, tickets) in [
             (ForwardRefusal::Inadmissible, inadmissible),
             (ForwardRefusal::NoSpace, no_space),
         ] {
-            if !counters.is_empty() {
+            if !tickets.is_empty() {
                 self.push(Event::Input(Input::ForwardRefused {
                     from,
                     term,
                     why,
-                    counters,
+                    tickets,
                 }));
             }
         }
     }
 
-    fn complain(&self, from: u64, why: &Inadmissible) {
+    fn complain(&self, from: MemberId, why: &Inadmissible) {
         let now_ms = self.now_ms();
         let mut complained = self.complained.lock();
         // Only members of the cluster get here, so the map stays small.
@@ -117,7 +117,7 @@ impl PeerSink {
         if again {
             complained.insert(from, now_ms);
             tracing::error!(
-                peer = %MemberId(from),
+                peer = %from,
                 %why,
                 "rejected a command that a peer forwarded: the peer runs a different version or is \
                  faulty; nothing was proposed"
@@ -126,7 +126,7 @@ impl PeerSink {
     }
 
     /// Records the round-trip time of a ping.
-    fn observe_round_trip(&self, from: u64, sent_ns: u64) {
+    fn observe_round_trip(&self, from: MemberId, sent_ns: u64) {
         let now_ns = self.shared.clock.monotonic_ns();
         // A time in the future cannot come from a ping of this process.
         let Some(took_ns) = now_ns.checked_sub(sent_ns) else {
@@ -143,7 +143,7 @@ impl PeerSink {
     fn introduce(
         &self,
         seen: &mut PeersSeen,
-        peer: u64,
+        peer: MemberId,
         life: PeerIncarnation,
         known: bool,
     ) -> Result<PeerDecision, quorate_storage::Error> {
@@ -153,14 +153,18 @@ impl PeerSink {
             let members = reader.members();
             seen.retain(&members.members.keys().copied().map(MemberId).collect())?;
         }
-        seen.introduce(MemberId(peer), life, known)
+        seen.introduce(peer, life, known)
     }
 }
 
 impl Sink for PeerSink {
-    fn deliver(&self, from: u64, mut messages: Vec<PeerMessage>, bytes: usize) {
+    fn deliver(&self, from: MemberId, mut messages: Vec<PeerMessage>, bytes: usize) {
         messages.retain_mut(|message| {
             let shared = &self.shared;
+            let timed = |report: &Arc<[u8]>| TimedReport {
+                at_ms: shared.now_ms(),
+                report: Arc::clone(report),
+            };
             match message {
                 PeerMessage::Pong { sent_ns } => self.observe_round_trip(from, *sent_ns),
                 PeerMessage::Time { sent_ns, unix_ms } => {
@@ -169,15 +173,15 @@ impl Sink for PeerSink {
                     shared.time.lock().hear(from, *unix_ms, sent_ms, now_ms);
                 }
                 PeerMessage::Health { report } => {
-                    let heard = (shared.now_ms(), Arc::clone(report));
+                    let heard = timed(report);
                     shared.health_reports.lock().heard.insert(from, heard);
                 }
                 PeerMessage::BackupReport { report } => {
-                    let heard = (from, shared.now_ms(), Arc::clone(report));
+                    let heard = (from, timed(report));
                     shared.backup_reports.lock().heard = Some(heard);
                 }
                 PeerMessage::BackupSettings { settings } => {
-                    let heard = (shared.now_ms(), Arc::clone(settings));
+                    let heard = timed(settings);
                     shared.backup_reports.lock().settings.insert(from, heard);
                 }
                 PeerMessage::BackupCheck => shared.backup_reports.lock().is_wanted = true,
@@ -206,30 +210,30 @@ impl Sink for PeerSink {
         }
     }
 
-    fn counters(&self, local: u64, peer: u64) -> PeerMetrics {
-        let counters = self.metrics.network.peer(local, peer);
+    fn counters(&self, local: MemberId, peer: MemberId) -> PeerMetrics {
+        let counters = self.metrics.network.peer(local.0, peer.0);
         self.counters.lock().insert(peer, counters.clone());
         counters
     }
 
     fn admit(
         &self,
-        local: u64,
-        peer: u64,
+        local: MemberId,
+        peer: MemberId,
         life: PeerIncarnation,
         known: bool,
     ) -> Result<(), HelloRefusal> {
         let reader = self.shared.reader.load();
         if reader
             .as_ref()
-            .is_some_and(|reader| reader.members().removed.contains(&peer))
+            .is_some_and(|reader| reader.members().removed.contains(&peer.0))
         {
             return Err(HelloRefusal::Removed);
         }
         let mut seen = self.seen.lock();
         // Reject a handshake that started before this node became a different member, because the
         // directory ID that a peer presents depends on the member that it calls.
-        if self.shared.status.load().member_id != local {
+        if self.shared.status.load().member_id != local.0 {
             return Err(HelloRefusal::NotReady);
         }
         let why = match self.introduce(&mut seen, peer, life, known) {
@@ -245,7 +249,7 @@ impl Sink for PeerSink {
         // Only peers that were seen before can be rejected here, so the map stays small.
         if self.reported.lock().insert(peer, life) != Some(life) {
             tracing::error!(
-                peer = %MemberId(peer),
+                %peer,
                 %why,
                 "rejected a peer connection: its data directory is an older copy, a duplicate, or \
                  a new directory under an existing member ID. Remove that member and add a new one"
@@ -263,32 +267,32 @@ impl Sink for PeerSink {
         FeatureLevel(self.shared.feature_level.load(Ordering::Relaxed))
     }
 
-    fn leads(&self, peer: u64) -> bool {
-        self.shared.status.load().leader == peer
+    fn leads(&self, peer: MemberId) -> bool {
+        self.shared.status.load().leader == peer.0
     }
 
-    fn seen(&self, peer: u64) -> Option<PeerStart> {
-        self.seen.lock().start_of(MemberId(peer))
+    fn seen(&self, peer: MemberId) -> Option<PeerStart> {
+        self.seen.lock().start_of(peer)
     }
 
-    fn urls_in(&self, membership: &[u8], peer: u64) -> Option<Vec<String>> {
+    fn urls_in(&self, membership: &[u8], peer: MemberId) -> Option<Vec<String>> {
         let found = kv::Members::decode(membership).ok()?;
-        let urls = found.members.get(&peer)?.peer_urls.clone();
+        let urls = found.members.get(&peer.0)?.peer_urls.clone();
         (!urls.is_empty()).then_some(urls)
     }
 
-    fn refused(&self, member: u64, by: u64, why: HelloRefusal) {
+    fn refused(&self, member: MemberId, by: MemberId, why: HelloRefusal) {
         self.push(Event::Input(Input::PeerRefused { member, by, why }));
     }
 
-    fn connected(&self, peer: u64, peer_urls: &[String]) {
+    fn connected(&self, peer: MemberId, peer_urls: &[String]) {
         self.push(Event::PeerConnected {
             peer,
             peer_urls: peer_urls.to_vec(),
         });
     }
 
-    fn leader_down(&self, peer: u64) {
+    fn leader_down(&self, peer: MemberId) {
         // Nothing repeats this report, so a full inbox must take it. Only a closed one rejects it.
         let event = Event::Input(Input::PeerDown { peer });
         let _ = self.shared.turns.inbox.push_always(event);
@@ -301,7 +305,7 @@ impl Sink for PeerSink {
 
     fn begin_snapshot(
         &self,
-        from: u64,
+        from: MemberId,
         offer: SnapshotOffer,
         turn: SnapshotTurn,
         beat: Beat<'_>,

@@ -36,7 +36,7 @@ use std::time::Duration;
 pub struct Exchange {
     /// The last applied entry when the replacement started.
     before: EntryId,
-    from: u64,
+    from: MemberId,
     term: Term,
     meta: SnapshotMeta,
     /// Receives the last index of the installed snapshot, or 0 if it was not installed.
@@ -66,7 +66,7 @@ impl Drop for InProgress {
 impl Driver {
     /// Starts sending a snapshot on a dedicated thread.
     pub fn send_snapshot(&mut self, wanted: SnapshotWanted) {
-        let to = wanted.to.0;
+        let to = wanted.to;
         if self.transfers.is_under_way(to) {
             // The core gets the result of the existing transfer, and can then request another.
             return;
@@ -76,10 +76,9 @@ impl Driver {
         let inbox = self.shared.turns.inbox.clone();
         let spawned = sending.flatten().map(|sending| {
             spawn("snapshot", move || {
-                let peer = MemberId(to);
-                tracing::info!(%peer, "sending a snapshot");
+                tracing::info!(peer = %to, "sending a snapshot");
                 let outcome = sending.run().map_err(|error| {
-                    tracing::warn!(%peer, %error, "failed to send a snapshot");
+                    tracing::warn!(peer = %to, %error, "failed to send a snapshot");
                 });
                 // The push fails if the node has stopped during the transfer.
                 let _ = inbox.push_always(Event::SnapshotSent { to, outcome });
@@ -88,7 +87,7 @@ impl Driver {
         match spawned {
             Some(Ok(_)) => {
                 self.transfers.begin(to, self.core.now_ms());
-                let counters = self.metrics.network.peer(self.core.id(), to);
+                let counters = self.metrics.network.peer(self.core.id().0, to.0);
                 counters.snapshot_sends_inflight.set(1);
             }
             // Report a failure. The core requests another snapshot if the peer still needs one.
@@ -103,12 +102,12 @@ impl Driver {
         let snapshotter = self.core.store().log().snapshotter();
         let at = snapshotter.mark().applied.index.max(wanted.at_least);
         let local = self.history.local.clone();
-        let route = self.transport.route(wanted.to.0);
+        let route = self.transport.route(wanted.to);
         let route = route.unwrap_or_else(|| Route::new(&local.dialer, &[]));
         Some(Sending {
             shared: Arc::clone(&self.shared),
             local,
-            to: wanted.to.0,
+            to: wanted.to,
             route,
             term: wanted.term,
             at_least: wanted.at_least,
@@ -120,8 +119,8 @@ impl Driver {
 
     /// Handles the end of a transfer. A failure is reported to the core only after the backoff,
     /// because the core requests another snapshot as soon as the peer responds.
-    pub fn snapshot_sent(&mut self, to: u64, outcome: Result<LogIndex, ()>) {
-        let counters = self.metrics.network.peer(self.core.id(), to);
+    pub fn snapshot_sent(&mut self, to: MemberId, outcome: Result<LogIndex, ()>) {
+        let counters = self.metrics.network.peer(self.core.id().0, to.0);
         counters.snapshot_sends_inflight.set(0);
         let took_ms = self.transfers.end(to, outcome.is_ok(), self.core.now_ms());
         if let Some(took_ms) = took_ms {
@@ -161,7 +160,7 @@ impl Driver {
         let meta = &snapshot.meta;
         let judged = self.core.judge_snapshot(from, term, meta);
         if let Err(why) = full.map_or(judged, Err) {
-            tracing::warn!(from = %MemberId(from), last = %meta.last, why, "rejected a snapshot");
+            tracing::warn!(%from, last = %meta.last, why, "rejected a snapshot");
             mark!("snapshot: refused on arrival");
             // A leader that missed the end of an earlier transfer must learn that this member has
             // all of these entries. Otherwise, it would resend the same snapshot forever.

@@ -7,6 +7,7 @@
 //! This module is pure: the caller passes in the time. It does not depend on snapshots, threads or
 //! sockets.
 
+use quorate_raft::MemberId;
 use std::collections::BTreeMap;
 
 /// The maximum number of concurrent transfers. Further ones wait.
@@ -18,7 +19,7 @@ const FORGET_MS: u64 = 60_000;
 
 #[derive(Debug, Default)]
 pub struct Transfers {
-    peers: BTreeMap<u64, Transfer>,
+    peers: BTreeMap<MemberId, Transfer>,
 }
 
 #[derive(Debug)]
@@ -43,7 +44,7 @@ enum State {
 
 impl Transfers {
     /// Returns whether a transfer to `to` is running, or is backing off after a failure.
-    pub fn is_under_way(&self, to: u64) -> bool {
+    pub fn is_under_way(&self, to: MemberId) -> bool {
         let transfer = self.peers.get(&to);
         transfer.is_some_and(|transfer| !matches!(transfer.state, State::Over { .. }))
     }
@@ -62,7 +63,7 @@ impl Transfers {
         self.peers.is_empty()
     }
 
-    pub fn begin(&mut self, to: u64, now_ms: u64) {
+    pub fn begin(&mut self, to: MemberId, now_ms: u64) {
         let known = self.peers.get(&to);
         let pause_ms = known.map_or(PAUSE_MS_MIN, |transfer| transfer.pause_ms);
         let state = State::Running { since_ms: now_ms };
@@ -70,7 +71,7 @@ impl Transfers {
     }
 
     /// Records the end of a transfer, and returns its duration in ms.
-    pub fn end(&mut self, to: u64, success: bool, now_ms: u64) -> Option<u64> {
+    pub fn end(&mut self, to: MemberId, success: bool, now_ms: u64) -> Option<u64> {
         let transfer = self.peers.get_mut(&to)?;
         let State::Running { since_ms } = transfer.state else {
             return None;
@@ -86,7 +87,7 @@ impl Transfers {
     }
 
     /// Returns the peers whose backoff has expired since the last call.
-    pub fn resume(&mut self, now_ms: u64) -> Vec<u64> {
+    pub fn resume(&mut self, now_ms: u64) -> Vec<MemberId> {
         let mut ready = Vec::new();
         self.peers.retain(|to, transfer| match transfer.state {
             State::Pausing { until_ms } if until_ms <= now_ms => {
@@ -111,17 +112,17 @@ mod tests {
         let mut begun_ms = Vec::new();
         for now_ms in (0..60_000).step_by(50) {
             transfers.resume(now_ms);
-            if !transfers.is_under_way(1) && transfers.has_room() {
-                transfers.begin(1, now_ms);
+            if !transfers.is_under_way(MemberId(1)) && transfers.has_room() {
+                transfers.begin(MemberId(1), now_ms);
                 begun_ms.push(now_ms);
-                assert_eq!(transfers.end(1, false, now_ms), Some(0));
+                assert_eq!(transfers.end(MemberId(1), false, now_ms), Some(0));
             }
         }
         let expected = [0, 250, 750, 1750, 3750, 7750, 15_750, 31_750, 47_750];
         assert_eq!(begun_ms, expected);
         transfers.resume(70_000);
-        transfers.begin(1, 70_000);
-        assert_eq!(transfers.end(1, true, 70_500), Some(500));
+        transfers.begin(MemberId(1), 70_000);
+        assert_eq!(transfers.end(MemberId(1), true, 70_500), Some(500));
         assert!(transfers.is_empty(), "a success ends it");
     }
 
@@ -129,18 +130,18 @@ mod tests {
     fn transfer_in_backoff_does_not_count_toward_the_limit() {
         let mut transfers = Transfers::default();
         for peer in 1..=2 {
-            transfers.begin(peer, 0);
+            transfers.begin(MemberId(peer), 0);
         }
         assert!(!transfers.has_room());
-        transfers.end(1, false, 10);
+        transfers.end(MemberId(1), false, 10);
         assert!(transfers.has_room());
-        assert!(transfers.is_under_way(1));
+        assert!(transfers.is_under_way(MemberId(1)));
         assert!(transfers.resume(259).is_empty());
-        assert_eq!(transfers.resume(260), [1]);
+        assert_eq!(transfers.resume(260), [MemberId(1)]);
         assert!(transfers.resume(261).is_empty(), "it is told once");
-        assert!(!transfers.is_under_way(1));
+        assert!(!transfers.is_under_way(MemberId(1)));
         transfers.resume(260 + FORGET_MS);
-        transfers.end(2, true, 70_000);
+        transfers.end(MemberId(2), true, 70_000);
         assert!(transfers.is_empty(), "it has not needed one since");
     }
 }

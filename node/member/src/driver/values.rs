@@ -14,7 +14,7 @@ use crate::transport::Transport;
 use quorate_base::env::Disk;
 use quorate_base::env::locks::Mutex;
 use quorate_kv::{candidates_in_wal, supply_from_wal};
-use quorate_raft::mark;
+use quorate_raft::{MemberId, mark};
 use quorate_storage::revision_log::{
     LogReader, Origin, Scrubbed, Scrubber, WantedValue, find_values,
 };
@@ -39,14 +39,14 @@ const REPORTED_MAX: usize = 5;
 /// What the member and the thread tell each other.
 #[derive(Default)]
 pub struct Mailbox {
-    messages: Vec<(u64, PeerMessage)>,
+    messages: Vec<(MemberId, PeerMessage)>,
     /// The peers that can be asked for values.
-    pub peers: Vec<u64>,
+    pub peers: Vec<MemberId>,
     pub progress: crate::core::RepairProgress,
 }
 
 impl Mailbox {
-    pub fn deliver(&mut self, messages: Vec<(u64, PeerMessage)>) {
+    pub fn deliver(&mut self, messages: Vec<(MemberId, PeerMessage)>) {
         self.messages.extend(messages);
         self.messages.truncate(MESSAGES_MAX);
     }
@@ -61,7 +61,7 @@ struct Repairer {
     mailbox: Arc<Mutex<Mailbox>>,
     /// The damaged segments and the peers at the last attempt.
     segments: Vec<u32>,
-    peers: Vec<u64>,
+    peers: Vec<MemberId>,
     attempts: u32,
     due_ms: u64,
 }
@@ -109,7 +109,7 @@ fn take_bytes(records: impl Iterator<Item = Arc<[u8]>>, bytes_max: usize) -> Vec
 }
 
 impl Repairer {
-    fn receive(&mut self, from: u64, message: PeerMessage) {
+    fn receive(&mut self, from: MemberId, message: PeerMessage) {
         if let PeerMessage::FetchValues { heads } = message {
             self.send(from, &self.find(&heads));
         } else if let PeerMessage::Values {
@@ -225,7 +225,7 @@ impl Repairer {
         }
     }
 
-    fn send(&self, to: u64, message: &PeerMessage) {
+    fn send(&self, to: MemberId, message: &PeerMessage) {
         let mut frames = Vec::new();
         message.put(&mut frames);
         self.transport

@@ -39,7 +39,7 @@ impl Lifecycle {
         let level = identity.feature_level.max(store.feature_level());
         self.shared.feature_level.store(level.0, Ordering::Relaxed);
         let ours = &self.config.advertise_peer_urls;
-        check_addresses(identity.member_id.0, ours, &store.reader().members())?;
+        check_addresses(identity.member_id, ours, &store.reader().members())?;
         let last = restored.entries.last().map(|entry| entry.id.index);
         let log_found = last.unwrap_or(restored.snapshot.last.index);
         let cleanup_at = (!leftovers(&*history_disk)?.is_empty()).then_some(log_found);
@@ -165,7 +165,7 @@ impl Lifecycle {
         Local {
             cluster_uuid: identity.cluster_uuid,
             epoch: identity.epoch,
-            member: identity.member_id.0,
+            member: identity.member_id,
             life: self.dir.life(),
             peer_urls: self.config.advertise_peer_urls.clone(),
             seeds: self.seen.lock().seeds().to_vec(),

@@ -3,7 +3,8 @@
 use quorate_base::feature_level::FeatureLevel;
 use std::sync::Arc;
 
-/// The latest peer protocol. Raise it when a frame is added or changes its meaning.
+/// The latest peer protocol. Raise it when a frame is added or changes its meaning, and name the
+/// change in `Protocol`.
 pub const PROTOCOL_MAX: u32 = 8;
 /// The oldest peer protocol that this version speaks. Its handshake carries no capabilities.
 pub const PROTOCOL_MIN: u32 = 4;

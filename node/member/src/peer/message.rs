@@ -5,7 +5,7 @@
 use quorate_base::caller::Caller;
 use quorate_base::feature_level::FeatureLevel;
 use quorate_base::incarnation::PeerStart;
-use quorate_raft::{Envelope, LogIndex, Message, Term};
+use quorate_raft::{Envelope, LogIndex, MemberId, Message, Term};
 use std::fmt;
 use std::sync::Arc;
 
@@ -57,6 +57,10 @@ impl fmt::Display for HelloRefusal {
     }
 }
 
+/// Identifies one attempt to forward a proposal. A proposal that is sent again gets a higher one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Ticket(pub u64);
+
 /// Why the leader rejected forwarded proposals. None was appended, so each may be sent again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ForwardRefusal {
@@ -67,7 +71,7 @@ pub(crate) enum ForwardRefusal {
     /// The commands are malformed, or a peer may not propose them. A retry would fail too.
     Inadmissible,
     NoSpace,
-    /// The commands have not arrived, and will be ignored if they still do. It needs protocol 7.
+    /// The commands have not arrived, and will be ignored if they still do.
     Lost,
 }
 
@@ -195,9 +199,16 @@ pub(crate) struct ServingReport {
     /// Whether the member has sent its clients away and has finished their requests.
     pub is_drained: bool,
     /// The member that this leader is about to remove, or 0.
-    pub removes: u64,
+    pub removes: MemberId,
     /// Whether the member is under repair, or its revision log is known to be damaged.
     pub is_damaged: bool,
+}
+
+/// A member's report, with the time at which this member has received it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TimedReport<T> {
+    pub at_ms: u64,
+    pub report: T,
 }
 
 /// The two connections to a peer. Messages on one never wait for those on the other.
@@ -209,7 +220,8 @@ pub(crate) enum Lane {
     Entries,
 }
 
-/// One message of the stream between two members.
+/// One message of the stream between two members. [`PeerMessage::protocol`] returns the version
+/// that has added each.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PeerMessage {
     Raft(Envelope),
@@ -219,7 +231,7 @@ pub(crate) enum PeerMessage {
         /// The leader's term as the follower knows it.
         term: Term,
         /// The encoded commands, each with a ticket that identifies this attempt in a rejection.
-        commands: Vec<(u64, Arc<[u8]>)>,
+        commands: Vec<(Ticket, Arc<[u8]>)>,
     },
     ForwardRefused {
         /// The term of the rejected `Forward`. A command that was resent in a later term is not
@@ -227,14 +239,13 @@ pub(crate) enum PeerMessage {
         term: Term,
         why: ForwardRefusal,
         /// The tickets of the rejected commands.
-        counters: Vec<u64>,
+        tickets: Vec<Ticket>,
     },
-    /// Asks the leader of `term` to reject each ticket in this range that it has not received. It
-    /// needs protocol 7.
+    /// Asks the leader of `term` to reject each ticket in this range that it has not received.
     CheckForwards {
         term: Term,
-        first: u64,
-        last: u64,
+        first: Ticket,
+        last: Ticket,
     },
     Call {
         call: u64,
@@ -279,33 +290,32 @@ pub(crate) enum PeerMessage {
     },
     /// Sent to the leader with each ping while the sender has watchers.
     Watched,
-    /// Asks the leader to raise the feature level without waiting for the rollback window. It
-    /// needs protocol 5.
+    /// Asks the leader to raise the feature level without waiting for the rollback window.
     RaiseFeatureLevel,
-    /// Follows a `Pong`, with the responder's time since 1970. It needs protocol 6.
+    /// Follows a `Pong`, with the responder's time since 1970.
     Time {
         sent_ns: u64,
         unix_ms: u64,
     },
-    /// The state of continuous backup, which the leader sends with each ping. It needs protocol 6.
+    /// The state of continuous backup, which the leader sends with each ping.
     BackupReport {
         report: Arc<[u8]>,
     },
-    /// Asks the leader to check the backup archive. It needs protocol 6.
+    /// Asks the leader to check the backup archive.
     BackupCheck,
-    /// A follower's backup settings, which it sends with each ping. It needs protocol 7.
+    /// A follower's backup settings, which it sends with each ping.
     BackupSettings {
         settings: Arc<[u8]>,
     },
-    /// The sender's disk health and memory limit, sent after each ping. It needs protocol 6.
+    /// The sender's disk health and memory limit, sent after each ping.
     Resources {
         report: ResourceReport,
     },
-    /// Sent with each ping and after each change. It needs protocol 7.
+    /// Sent with each ping and after each change.
     Serving {
         report: ServingReport,
     },
-    /// Asks for the puts that start with these bytes. It needs protocol 7.
+    /// Asks for the puts that start with these bytes.
     FetchValues {
         heads: Vec<Arc<[u8]>>,
     },
@@ -316,7 +326,7 @@ pub(crate) enum PeerMessage {
         candidates: Vec<Arc<[u8]>>,
     },
     /// The sender's state and a leader's verdict, sent with each ping and after each change of the
-    /// serving state or the role. It needs protocol 8.
+    /// serving state or the role.
     Health {
         report: Arc<[u8]>,
     },

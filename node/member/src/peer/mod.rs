@@ -4,10 +4,13 @@
 
 mod capabilities;
 mod message;
+mod protocol;
 pub mod url;
 
 pub use capabilities::{Capabilities, PROTOCOL_MAX, PROTOCOL_MIN};
 pub(crate) use message::{
     CallRefusal, ForwardRefusal, Lane, LeaseQuestion, MemberRequest, PeerMessage, ServingReport,
+    Ticket, TimedReport,
 };
 pub use message::{HelloRefusal, MemberChange, ResourceReport};
+pub(crate) use protocol::Protocol;

@@ -57,6 +57,17 @@ pub fn places_at(urls: &[String], address: IpAddr) -> Vec<Place> {
     urls.iter().filter_map(at).collect()
 }
 
+/// An unspecified address is reached through loopback.
+pub fn reachable(mut address: SocketAddr) -> SocketAddr {
+    if address.ip().is_unspecified() {
+        address.set_ip(match address {
+            SocketAddr::V4(_) => std::net::Ipv4Addr::LOCALHOST.into(),
+            SocketAddr::V6(_) => std::net::Ipv6Addr::LOCALHOST.into(),
+        });
+    }
+    address
+}
+
 fn places(network: &dyn Network, url: &str) -> io::Result<Vec<Place>> {
     let endpoint = parse(url).map_err(io::Error::other)?;
     let addresses = network.resolve(&endpoint.to_string())?.into_iter();

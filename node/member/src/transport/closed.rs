@@ -5,6 +5,7 @@ use super::receiver::{FRAME_MS_MAX, HELLO_MS_MAX, UNFINISHED_BYTES_MAX};
 use crate::peer::HelloRefusal;
 use quorate_api::tls::HandshakeFailure;
 use quorate_base::codec::DecodeError;
+use quorate_raft::MemberId;
 use std::io;
 
 #[derive(Debug, thiserror::Error)]
@@ -19,10 +20,10 @@ pub(super) enum Closed {
     Tls(HandshakeFailure),
     #[error("rejected: {0}")]
     Refused(HelloRefusal),
-    #[error("received a message from member {found:x} on the connection of member {expected:x}")]
-    Impostor { found: u64, expected: u64 },
-    #[error("received a message addressed to another member, {0:x}")]
-    Misdelivered(u64),
+    #[error("received a message from member {found} on the connection of member {expected}")]
+    Impostor { found: MemberId, expected: MemberId },
+    #[error("received a message addressed to another member, {0}")]
+    Misdelivered(MemberId),
     #[error(
         "timed out receiving a frame (limit {FRAME_MS_MAX} ms) or a handshake (limit \
          {HELLO_MS_MAX} ms)"

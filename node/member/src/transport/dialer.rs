@@ -12,6 +12,7 @@ use quorate_base::env::real::RealNetwork;
 use quorate_base::env::{Network, Socket};
 use quorate_base::feature_level::FeatureLevel;
 use quorate_base::incarnation::{PeerIncarnation, PeerStart};
+use quorate_raft::MemberId;
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
@@ -264,12 +265,12 @@ impl Dialer {
 /// [`ConnectError`]; `Refused(Busy)` while another snapshot arrives there.
 pub(crate) fn connect_snapshot(
     local: &Local,
-    peer: u64,
+    peer: MemberId,
     route: &Route,
 ) -> Result<PeerStream, ConnectError> {
     let hello = local.hello(peer, Purpose::Snapshot);
     let (stream, reply) = route.open(&hello)?;
-    if reply.member != peer {
+    if reply.member != peer.0 {
         return Err(ConnectError::RefusedHere(HelloRefusal::OtherMember));
     }
     expect_silence(stream.socket()).map_err(ConnectError::Io)?;

@@ -6,9 +6,10 @@
 use super::frame::{FRAME_ITEMS_MAX, put_frame};
 use super::message::number;
 use crate::config::{URL_BYTES_MAX, URLS_MAX};
-use crate::peer::{Capabilities, HelloRefusal, PROTOCOL_MAX, PROTOCOL_MIN};
+use crate::peer::{Capabilities, HelloRefusal, PROTOCOL_MAX, PROTOCOL_MIN, Protocol};
 use quorate_base::codec::{Codec, DecodeError, Reader, codec};
 use quorate_base::incarnation::{PeerIncarnation, PeerStart};
+use quorate_raft::MemberId;
 
 /// The longest version string that a peer may send.
 const VERSION_BYTES_MAX: usize = 64;
@@ -24,7 +25,7 @@ const MAGIC: [u8; 8] = *b"quorate\n";
 pub enum Purpose {
     /// A long-lived stream of Raft messages and other peer messages.
     Messages,
-    /// A second stream, for log entries, so that they delay no other message. It needs protocol 7.
+    /// A second stream, for log entries, so that they delay no other message.
     Entries,
     /// One snapshot, so that it delays no message.
     Snapshot,
@@ -111,6 +112,11 @@ codec! {
 }
 
 impl Hello {
+    /// Returns the member that the caller claims to be.
+    pub(super) const fn caller(&self) -> MemberId {
+        MemberId(self.from)
+    }
+
     /// Appends this hello to `out` as one frame, with the magic bytes and the protocol version.
     pub fn put(&self, out: &mut Vec<u8>) {
         put_frame(out, |to| {
@@ -163,9 +169,9 @@ impl Hello {
     }
 }
 
-/// From protocol 5 on, a hello and its reply end with the sender's capabilities.
+/// A hello and its reply end with the sender's capabilities, except in the oldest protocol.
 fn write_capabilities(capabilities: &Capabilities, to: &mut Vec<u8>) {
-    if capabilities.protocol > PROTOCOL_MIN {
+    if capabilities.supports(Protocol::FEATURE_LEVELS) {
         capabilities.protocol.write(to);
         capabilities.version.write(to);
         capabilities.max_level.write(to);

@@ -10,15 +10,17 @@
 
 use super::hello::{Hello, Purpose};
 use super::{Links, Local, Route, Sink};
+use quorate_raft::MemberId;
 
 /// Returns whether the caller is the member that it claims to be. Blocks while peers respond.
 pub(super) fn is_confirmed(local: &Local, links: &Links, sink: &dyn Sink, hello: &Hello) -> bool {
-    let Some(mut route) = known_route(local, links, sink, hello.from) else {
+    let caller = hello.caller();
+    let Some(mut route) = known_route(local, links, sink, caller) else {
         return false;
     };
     let question = Hello {
         life: hello.life,
-        ..local.hello(hello.from, Purpose::Confirm)
+        ..local.hello(caller, Purpose::Confirm)
     };
     // Dial only the member's known address, never the address that the call came from.
     route.dialer = local.dialer.toward(&route.urls, &hello.peer_urls);
@@ -27,8 +29,8 @@ pub(super) fn is_confirmed(local: &Local, links: &Links, sink: &dyn Sink, hello:
 }
 
 /// Returns the route to `member`, from this member's links or else from its peers or seeds.
-fn known_route(local: &Local, links: &Links, sink: &dyn Sink, member: u64) -> Option<Route> {
-    let known: Vec<(u64, Route)> = {
+fn known_route(local: &Local, links: &Links, sink: &dyn Sink, member: MemberId) -> Option<Route> {
+    let known: Vec<(MemberId, Route)> = {
         let links = links.lock();
         links.iter().map(|(id, link)| (*id, link.route())).collect()
     };

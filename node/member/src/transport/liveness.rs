@@ -8,7 +8,7 @@ use super::frame::put_frame;
 use super::message::number;
 use super::outbound::Outbound;
 use super::stream::PeerStream;
-use crate::peer::Capabilities;
+use crate::peer::{Capabilities, Protocol};
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ const CONFIRMATION_MS: u64 = 200;
 
 /// Returns whether a peer sends confirmations, and reads them.
 pub(super) const fn is_supported(peer: &Capabilities) -> bool {
-    peer.protocol >= 8
+    peer.supports(Protocol::CONFIRMATIONS)
 }
 
 /// Closes `stream` when a ping has had no confirmation for `silence`. Returns once it is closed.

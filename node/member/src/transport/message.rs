@@ -6,7 +6,7 @@ use super::frame::{FRAME_ITEMS_MAX, put_frame};
 use super::hello::check_urls;
 use crate::peer::{
     CallRefusal, ForwardRefusal, LeaseQuestion, MemberChange, MemberRequest, PeerMessage,
-    ResourceReport, ServingReport,
+    ResourceReport, ServingReport, Ticket,
 };
 use quorate_base::codec::{Codec, DecodeError, Reader, codec};
 use quorate_raft::{Entry, Message};
@@ -27,7 +27,7 @@ codec! {
     enum PeerMessage {
         3 = Raft(envelope),
         4 = Forward { term, commands },
-        5 = ForwardRefused { term, why, counters },
+        5 = ForwardRefused { term, why, tickets },
         6 = Call { call, request },
         7 = CallReply { call, outcome },
         8 = Ping { sent_ns },
@@ -84,6 +84,7 @@ codec! {
 
     struct ResourceReport { disk_wait_ms, is_disk_short, memory_bytes, state_bytes, wants_turn, rewriter }
     struct ServingReport { has_quorum, is_lagging, is_leaving, is_drained, removes, is_damaged }
+    struct Ticket(number)
     struct LeaseQuestion { id, renews }
     struct MemberRequest { caller, change }
 }

@@ -23,6 +23,7 @@
 use crate::peer::{Capabilities, HelloRefusal, Lane, PeerMessage};
 use quorate_base::feature_level::FeatureLevel;
 use quorate_base::incarnation::{OwnIncarnation, PeerIncarnation, PeerStart};
+use quorate_raft::MemberId;
 mod address;
 mod closed;
 mod dialer;
@@ -73,7 +74,7 @@ pub struct Local {
     /// The cluster's epoch. Peers in a different epoch are rejected.
     pub epoch: u64,
     /// The member ID of this node.
-    pub member: u64,
+    pub member: MemberId,
     /// Identifies this data directory and its current start, so peers can detect a stale copy.
     pub life: OwnIncarnation,
     /// The URLs that this member advertises to its peers.
@@ -99,13 +100,13 @@ pub struct PeerPort {
 }
 
 impl Local {
-    fn hello(&self, to: u64, purpose: Purpose) -> Hello {
+    fn hello(&self, to: MemberId, purpose: Purpose) -> Hello {
         Hello {
             cluster_uuid: self.cluster_uuid,
             epoch: self.epoch,
-            from: self.member,
-            to,
-            life: self.life.told_to(to),
+            from: self.member.0,
+            to: to.0,
+            life: self.life.told_to(to.0),
             seen: None,
             purpose,
             peer_urls: self.peer_urls.clone(),
@@ -118,8 +119,8 @@ impl Local {
 pub(crate) trait Sink: Send + Sync {
     /// Delivers one peer's messages in order, with their encoded size in `bytes`. They may be
     /// dropped if the queue is full.
-    fn deliver(&self, from: u64, messages: Vec<PeerMessage>, bytes: usize);
-    fn counters(&self, local: u64, peer: u64) -> PeerMetrics;
+    fn deliver(&self, from: MemberId, messages: Vec<PeerMessage>, bytes: usize);
+    fn counters(&self, local: MemberId, peer: MemberId) -> PeerMetrics;
     /// Decides whether this incarnation of a peer may connect, and durably records the latest one.
     /// `known` means that the peer's identity was verified at its known address.
     ///
@@ -127,30 +128,30 @@ pub(crate) trait Sink: Send + Sync {
     /// The reason for the rejection. A new, unverified peer gets [`HelloRefusal::Unconfirmed`].
     fn admit(
         &self,
-        local: u64,
-        peer: u64,
+        local: MemberId,
+        peer: MemberId,
         life: PeerIncarnation,
         known: bool,
     ) -> Result<(), HelloRefusal>;
     /// Returns the feature level that every peer must support.
     fn feature_level(&self) -> FeatureLevel;
-    fn seen(&self, peer: u64) -> Option<PeerStart>;
+    fn seen(&self, peer: MemberId) -> Option<PeerStart>;
     /// Whether a peer leads, as far as is known here.
-    fn leads(&self, peer: u64) -> bool;
+    fn leads(&self, peer: MemberId) -> bool;
     /// Returns the URLs of `peer` in an encoded membership that another member has sent.
-    fn urls_in(&self, membership: &[u8], peer: u64) -> Option<Vec<String>>;
+    fn urls_in(&self, membership: &[u8], peer: MemberId) -> Option<Vec<String>>;
     /// Reports that the peer `by` has rejected this node as `member`, or has proved it stale.
-    fn refused(&self, member: u64, by: u64, why: HelloRefusal);
-    fn connected(&self, peer: u64, peer_urls: &[String]);
+    fn refused(&self, member: MemberId, by: MemberId, why: HelloRefusal);
+    fn connected(&self, peer: MemberId, peer_urls: &[String]);
     /// Reports that the leader's process has exited: its port is closed, or it has restarted.
-    fn leader_down(&self, peer: u64);
+    fn leader_down(&self, peer: MemberId);
     /// The replicated membership, encoded, for a node that asks; `None` while there is none.
     fn membership(&self) -> Option<Vec<u8>>;
     /// Starts receiving a snapshot that a peer offers. No other one is accepted until `turn` is
     /// dropped. This and the rest of the transfer run on the connection's thread, and may block.
     fn begin_snapshot(
         &self,
-        from: u64,
+        from: MemberId,
         offer: SnapshotOffer,
         turn: SnapshotTurn,
         beat: Beat<'_>,
@@ -166,7 +167,7 @@ pub(crate) struct Transport {
 }
 
 /// The outgoing links by member ID. The acceptor notifies a link when its peer calls.
-type Links = Mutex<BTreeMap<u64, Arc<sender::Link>>>;
+type Links = Mutex<BTreeMap<MemberId, Arc<sender::Link>>>;
 
 impl Transport {
     /// Starts listening. Callers are rejected with `NotReady` until [`Transport::identify`].
@@ -201,7 +202,7 @@ impl Transport {
 
     /// Makes the set of outgoing links equal to `peers` (member ID to peer URLs; an entry without
     /// URLs keeps those already known).
-    pub fn set_peers(&self, peers: &BTreeMap<u64, Vec<String>>) -> io::Result<()> {
+    pub fn set_peers(&self, peers: &BTreeMap<MemberId, Vec<String>>) -> io::Result<()> {
         let Some(local) = self.who.load_full() else {
             return Ok(());
         };
@@ -231,7 +232,7 @@ impl Transport {
     }
 
     /// Sends whole frames to a peer without blocking; see [`Sent`].
-    pub fn send(&self, to: u64, lane: Lane, frames: Vec<u8>, must_connect: bool) -> Sent {
+    pub fn send(&self, to: MemberId, lane: Lane, frames: Vec<u8>, must_connect: bool) -> Sent {
         let link = self.links.lock().get(&to).cloned();
         match link {
             Some(link) => link.send(lane, frames, must_connect),
@@ -241,19 +242,19 @@ impl Transport {
 
     /// Returns when the outgoing connection to `peer` was established, in ms of the process clock,
     /// and the capabilities that the peer sent on it. Returns `None` without a connection.
-    pub fn connection(&self, peer: u64) -> Option<(u64, Capabilities)> {
+    pub fn connection(&self, peer: MemberId) -> Option<(u64, Capabilities)> {
         let link = self.links.lock().get(&peer).cloned();
         link?.connection()
     }
 
     /// Returns whether the host of `peer` responds, but no member runs there.
-    pub fn is_refused(&self, peer: u64) -> bool {
+    pub fn is_refused(&self, peer: MemberId) -> bool {
         let link = self.links.lock().get(&peer).cloned();
         link.is_some_and(|link| link.is_refused())
     }
 
     /// Returns the last working address of each peer.
-    pub fn addresses(&self) -> Vec<(u64, PeerAddress)> {
+    pub fn addresses(&self) -> Vec<(MemberId, PeerAddress)> {
         let links = self.links.lock();
         let links = links.iter();
         let addresses = links.filter_map(|(id, link)| Some((*id, link.address()?)));
@@ -261,13 +262,13 @@ impl Transport {
     }
 
     /// Returns how a peer is reached, or `None` if no URL of it is known.
-    pub fn route(&self, peer: u64) -> Option<Route> {
+    pub fn route(&self, peer: MemberId) -> Option<Route> {
         let link = self.links.lock().get(&peer).cloned();
         Some(link?.route())
     }
 
     /// Closes the incoming connections of a peer that was removed.
-    pub fn disconnect(&self, peer: u64) {
+    pub fn disconnect(&self, peer: MemberId) {
         self.acceptor.disconnect(peer);
     }
 
@@ -279,4 +280,4 @@ impl Transport {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -9,6 +9,7 @@ use super::{Hello, Links, Route, Sink};
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::threads::sleep;
 use quorate_base::incarnation::PeerIncarnation;
+use quorate_raft::MemberId;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -22,21 +23,22 @@ const LOST_SYN_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The incarnation in which each peer last opened a connection for messages.
 #[derive(Default)]
-pub(super) struct Restarts(Mutex<BTreeMap<u64, PeerIncarnation>>);
+pub(super) struct Restarts(Mutex<BTreeMap<MemberId, PeerIncarnation>>);
 
 impl Restarts {
     /// Reports the leader as down if its hello shows a restart, after which it cannot be the
     /// leader. This covers restarts that are too quick for [`check_port`].
     pub fn check(&self, sink: &dyn Sink, hello: &Hello) {
-        let before = self.0.lock().insert(hello.from, hello.life);
-        if before.is_some_and(|it| it != hello.life) && sink.leads(hello.from) {
-            sink.leader_down(hello.from);
+        let caller = hello.caller();
+        let before = self.0.lock().insert(caller, hello.life);
+        if before.is_some_and(|it| it != hello.life) && sink.leads(caller) {
+            sink.leader_down(caller);
         }
     }
 }
 
 /// Reports a leader whose connection has closed because its process has exited.
-pub(super) fn check_port(sink: &dyn Sink, links: &Links, peer: u64) {
+pub(super) fn check_port(sink: &dyn Sink, links: &Links, peer: MemberId) {
     let link = links.lock().get(&peer).cloned();
     if link.is_some_and(|link| sink.leads(peer) && is_down(&link.route())) {
         sink.leader_down(peer);

@@ -5,6 +5,7 @@
 //! closes its connection and logs one line, with no other effect. This module does not interpret
 //! messages.
 
+use super::address::reachable;
 use super::closed::Closed;
 use super::dialer::{Dialer, HANDSHAKE_TIMEOUT, SILENCE_MAX, expect_silence};
 use super::frame::{FRAME_BYTES_MAX, FrameError, FrameReader, HEADER_BYTES};
@@ -15,12 +16,13 @@ use super::stream::PeerStream;
 use super::turn::SnapshotTurn;
 use super::{Links, Local, PeerPort, Sink, introduction, probe, transfer};
 use crate::metrics::PeerMetrics;
-use crate::peer::{HelloRefusal, PROTOCOL_MIN, PeerMessage};
+use crate::peer::{HelloRefusal, PROTOCOL_MIN, PeerMessage, Protocol};
 use crate::tls::{Port, Side};
 use arc_swap::ArcSwapOption;
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::threads::{Thread, sleep, spawn};
 use quorate_base::env::{Listener, Socket};
+use quorate_raft::MemberId;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::net::{Shutdown, SocketAddr};
@@ -68,7 +70,7 @@ struct Shared {
 struct Open {
     stream: Arc<dyn Socket>,
     /// The member that was accepted, and its purpose. It protects the connection from eviction.
-    member: Option<(u64, Purpose)>,
+    member: Option<(MemberId, Purpose)>,
     /// The URLs in that member's hello.
     advertised: Vec<String>,
 }
@@ -139,13 +141,13 @@ impl Acceptor {
     }
 
     /// Returns the URLs that `peer` has advertised on its latest open connection.
-    pub(super) fn advertised_by(&self, peer: u64) -> Vec<String> {
+    pub(super) fn advertised_by(&self, peer: MemberId) -> Vec<String> {
         let open = self.shared.open.lock();
         let latest = open.values().rfind(|open| open.has_messages_of(peer));
         latest.map_or_else(Vec::new, |open| open.advertised.clone())
     }
 
-    pub(super) fn disconnect(&self, peer: u64) {
+    pub(super) fn disconnect(&self, peer: MemberId) {
         for open in self.shared.open.lock().values() {
             if open.has_messages_of(peer) {
                 open.stream.shutdown(Shutdown::Both);
@@ -158,17 +160,6 @@ impl Drop for Acceptor {
     fn drop(&mut self) {
         self.stop();
     }
-}
-
-/// An unspecified address is reached through loopback.
-fn reachable(mut address: SocketAddr) -> SocketAddr {
-    if address.ip().is_unspecified() {
-        address.set_ip(match address {
-            SocketAddr::V4(_) => std::net::Ipv4Addr::LOCALHOST.into(),
-            SocketAddr::V6(_) => std::net::Ipv6Addr::LOCALHOST.into(),
-        });
-    }
-    address
 }
 
 fn accept(shared: &Arc<Shared>, listener: &dyn Listener, tls: Option<&Arc<Port>>) {
@@ -316,7 +307,7 @@ fn serve(
             expect_silence(&**socket)?;
             if let Some(turn) = turn {
                 let to = local.member;
-                let from = hello.from;
+                let from = hello.caller();
                 transfer::receive(&*shared.sink, to, from, turn, &mut reader, &stream);
             }
             Ok(())
@@ -324,14 +315,14 @@ fn serve(
         Purpose::Messages | Purpose::Entries => {
             if hello.purpose == Purpose::Messages {
                 shared.restarts.check(&*shared.sink, &hello);
-                shared.sink.connected(hello.from, &hello.peer_urls);
-                let link = shared.links.lock().get(&hello.from).cloned();
+                shared.sink.connected(hello.caller(), &hello.peer_urls);
+                let link = shared.links.lock().get(&hello.caller()).cloned();
                 link.inspect(|link| link.called(address.ip(), &hello));
             }
             socket.set_read_timeout(FRAME_CHECK_INTERVAL)?;
             let confirmed = liveness::is_supported(&hello.capabilities).then_some(&stream);
             let confirmations = Confirmations::new(confirmed);
-            receive(shared, &local, hello.from, &mut reader, confirmations)
+            receive(shared, &local, hello.caller(), &mut reader, confirmations)
         }
     }
 }
@@ -347,7 +338,7 @@ fn reply(
     let protocol = hello.map_or(PROTOCOL_MIN, |hello| hello.capabilities.protocol);
     HelloReply {
         refusal,
-        member: local.map_or(0, |local| local.member),
+        member: local.map_or(0, |local| local.member.0),
         epoch: local.map_or(0, |local| local.epoch),
         life: (local.zip(admitted)).map(|(local, hello)| local.life.told_to(hello.from)),
         capabilities: shared.dialer.capabilities.speaking(protocol),
@@ -416,13 +407,13 @@ fn await_frame(
 
 /// Records who uses a connection. It closes an older stream of messages with the same purpose.
 fn register(shared: &Shared, number: u64, hello: &Hello) {
-    let member = (hello.from, hello.purpose);
+    let member = (hello.caller(), hello.purpose);
     let mut open = shared.open.lock();
     for (other, open) in open.iter_mut() {
         if *other == number {
             open.member = Some(member);
             open.advertised.clone_from(&hello.peer_urls);
-        } else if open.member == Some(member) && member.1 != Purpose::Snapshot {
+        } else if open.member == Some(member) && hello.purpose != Purpose::Snapshot {
             open.stream.shutdown(Shutdown::Both);
         }
     }
@@ -430,7 +421,7 @@ fn register(shared: &Shared, number: u64, hello: &Hello) {
 
 /// Forgets a connection. Returns its peer if this was the last one with that peer's messages. Until
 /// then, a late message could make this member follow a leader that it has reported as down.
-fn unregister(shared: &Shared, number: u64) -> Option<u64> {
+fn unregister(shared: &Shared, number: u64) -> Option<MemberId> {
     let mut open = shared.open.lock();
     let ended = open.remove(&number)?;
     let (peer, _) = ended.member?;
@@ -439,14 +430,14 @@ fn unregister(shared: &Shared, number: u64) -> Option<u64> {
 }
 
 impl Open {
-    fn has_messages_of(&self, peer: u64) -> bool {
+    fn has_messages_of(&self, peer: MemberId) -> bool {
         matches!(self.member, Some((from, Purpose::Messages | Purpose::Entries)) if from == peer)
     }
 }
 
 /// Aborts another member's snapshot transfer if `caller` is the leader, which then retries. A
 /// former leader may hang in the middle of its transfer (D5).
-fn make_way(shared: &Shared, caller: u64) {
+fn make_way(shared: &Shared, caller: MemberId) {
     if !shared.sink.leads(caller) {
         return;
     }
@@ -469,7 +460,7 @@ fn admit(
         None if brings_snapshot => match SnapshotTurn::take(&shared.receiving) {
             Some(turn) => (None, Some(turn)),
             None => {
-                make_way(shared, hello.map_or(0, |hello| hello.from));
+                make_way(shared, hello.map_or(MemberId(0), Hello::caller));
                 (Some(HelloRefusal::Busy), None)
             }
         },
@@ -483,7 +474,7 @@ fn level_refusal(shared: &Shared, hello: &Hello) -> Option<HelloRefusal> {
     let level = shared.sink.feature_level();
     if caller.max_level >= level || hello.purpose == Purpose::Confirm {
         None
-    } else if caller.protocol == PROTOCOL_MIN {
+    } else if !caller.supports(Protocol::FEATURE_LEVELS) {
         Some(HelloRefusal::Version)
     } else {
         Some(HelloRefusal::FeatureLevel(level))
@@ -506,7 +497,8 @@ fn refusal(shared: &Shared, local: Option<&Local>, hello: Option<&Hello>) -> Opt
     if hello.cluster_uuid != local.cluster_uuid {
         return Some(HelloRefusal::OtherCluster);
     }
-    if hello.to != local.member || hello.from == local.member || hello.from == 0 {
+    let caller = hello.caller();
+    if hello.to != local.member.0 || caller == local.member || caller == MemberId(0) {
         return Some(HelloRefusal::OtherMember);
     }
     if hello.epoch != local.epoch {
@@ -517,7 +509,7 @@ fn refusal(shared: &Shared, local: Option<&Local>, hello: Option<&Hello>) -> Opt
     {
         // Even an unverified caller can prove this directory stale: the proof cannot be forged.
         let why = HelloRefusal::Stale(seen);
-        shared.sink.refused(local.member, hello.from, why);
+        shared.sink.refused(local.member, caller, why);
         return Some(HelloRefusal::NotReady);
     }
     if hello.purpose == Purpose::Confirm {
@@ -525,11 +517,11 @@ fn refusal(shared: &Shared, local: Option<&Local>, hello: Option<&Hello>) -> Opt
         return (!ours).then_some(HelloRefusal::Unconfirmed);
     }
     let sink = &*shared.sink;
-    match sink.admit(local.member, hello.from, hello.life, false) {
+    match sink.admit(local.member, caller, hello.life, false) {
         Err(HelloRefusal::Unconfirmed)
             if introduction::is_confirmed(local, &shared.links, sink, hello) =>
         {
-            sink.admit(local.member, hello.from, hello.life, true).err()
+            sink.admit(local.member, caller, hello.life, true).err()
         }
         other => other.err(),
     }
@@ -538,7 +530,7 @@ fn refusal(shared: &Shared, local: Option<&Local>, hello: Option<&Hello>) -> Opt
 fn receive(
     shared: &Shared,
     local: &Local,
-    from: u64,
+    from: MemberId,
     reader: &mut FrameReader<&PeerStream>,
     confirmations: Confirmations<'_>,
 ) -> Result<(), Closed> {
@@ -556,7 +548,7 @@ fn receive(
 fn receive_batches(
     shared: &Shared,
     local: &Local,
-    from: u64,
+    from: MemberId,
     reader: &mut FrameReader<&PeerStream>,
     mut confirmations: Confirmations<'_>,
     counters: &PeerMetrics,
@@ -574,14 +566,14 @@ fn receive_batches(
             }
             let message = PeerMessage::decode(frame)?;
             if let PeerMessage::Raft(envelope) = &message {
-                if envelope.from.0 != from {
+                if envelope.from != from {
                     return Err(Closed::Impostor {
-                        found: envelope.from.0,
+                        found: envelope.from,
                         expected: from,
                     });
                 }
-                if envelope.to.0 != local.member {
-                    return Err(Closed::Misdelivered(envelope.to.0));
+                if envelope.to != local.member {
+                    return Err(Closed::Misdelivered(envelope.to));
                 }
             }
             batch.push(message);

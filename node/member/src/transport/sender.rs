@@ -10,12 +10,13 @@ use super::outbound::{Outbound, Sent};
 use super::stream::PeerStream;
 use super::{Local, Route, Sink, liveness};
 use crate::metrics::PeerMetrics;
-use crate::peer::{Capabilities, HelloRefusal, Lane};
+use crate::peer::{Capabilities, HelloRefusal, Lane, Protocol};
 use crate::tls::Side;
 use quorate_base::env::locks::{Condvar, Mutex};
 use quorate_base::env::threads::spawn;
 use quorate_base::incarnation::PeerIncarnation;
 use quorate_kv::Members;
+use quorate_raft::MemberId;
 use quorate_storage::PeerAddress;
 use std::collections::BTreeSet;
 use std::io;
@@ -68,7 +69,7 @@ struct State {
 }
 
 pub(super) struct Link {
-    peer: u64,
+    peer: MemberId,
     local: Arc<Local>,
     sink: Arc<dyn Sink>,
     counters: PeerMetrics,
@@ -82,13 +83,13 @@ pub(super) struct Link {
 
 impl Link {
     pub(super) fn start(
-        peer: u64,
+        peer: MemberId,
         urls: Vec<String>,
         advertised: Vec<String>,
         local: Arc<Local>,
         sink: Arc<dyn Sink>,
     ) -> io::Result<Arc<Self>> {
-        let saved = local.addresses.by_member.get(&peer);
+        let saved = local.addresses.by_member.get(&peer.0);
         let place = saved.and_then(|PeerAddress { url, ip }| {
             address::places_at(std::slice::from_ref(url), ip.parse().ok()?).pop()
         });
@@ -111,8 +112,8 @@ impl Link {
         });
         let control = Arc::clone(&link);
         let entries = Arc::clone(&link);
-        spawn(&format!("peer-{peer:x}"), move || control.run_control())
-            .and_then(|_| spawn(&format!("entries-{peer:x}"), move || entries.run_entries()))
+        spawn(&format!("peer-{peer}"), move || control.run_control())
+            .and_then(|_| spawn(&format!("entries-{peer}"), move || entries.run_entries()))
             .inspect_err(|_| link.close())?;
         Ok(link)
     }
@@ -242,7 +243,7 @@ impl Link {
     fn serve_control(&self, number: u64, (stream, life, capabilities): Connected) {
         // The start script of Bitnami's etcd image waits for this exact log message.
         tracing::info!(
-            peer = %format_args!("{:x}", self.peer),
+            peer = %self.peer,
             version = %capabilities.version,
             protocol = capabilities.protocol,
             "established TCP streaming connection with remote peer"
@@ -274,7 +275,9 @@ impl Link {
         let mut state = self.state.lock();
         while !state.closed {
             let control = state.connection.clone();
-            let Some(control) = control.filter(|it| it.capabilities.protocol >= 7) else {
+            let Some(control) =
+                control.filter(|it| it.capabilities.supports(Protocol::ENTRIES_CONNECTION))
+            else {
                 self.wake.wait(&mut state);
                 continue;
             };
@@ -315,7 +318,7 @@ impl Link {
         let silence = self.silence_max(purpose);
         let watch = move || liveness::watch(&outbound, &stream, silence);
         if liveness::is_supported(peer)
-            && let Err(error) = spawn(&format!("pings-{:x}", self.peer), watch)
+            && let Err(error) = spawn(&format!("pings-{}", self.peer), watch)
         {
             tracing::warn!(%error, "cannot start a thread to ping a peer connection");
         }
@@ -341,8 +344,7 @@ impl Link {
         let reason = failure.to_string();
         if complained.as_ref() != Some(&reason) {
             let urls = self.state.lock().urls.clone();
-            let peer = format_args!("{:x}", self.peer);
-            tracing::warn!(%peer, ?urls, %reason, "cannot connect to peer");
+            tracing::warn!(peer = %self.peer, ?urls, %reason, "cannot connect to peer");
             *complained = Some(reason);
         }
     }
@@ -399,11 +401,11 @@ impl Link {
         let moved = self.connect(&moved, Purpose::Messages);
         match moved {
             Ok(_) => tracing::warn!(
-                peer = %format_args!("{:x}", self.peer),
+                peer = %self.peer,
                 stored = ?urls,
                 ?advertised,
                 "a peer is reachable only at the URLs that it advertises. Store them with `member \
-                 update {:x}`",
+                 update {}`",
                 self.peer
             ),
             // Another member listens at the advertised URLs, so they are not tried again.
@@ -422,7 +424,7 @@ impl Link {
         };
         let (stream, reply) = route.open(&hello)?;
         self.state.lock().refused_ms = None;
-        if reply.member != self.peer {
+        if reply.member != self.peer.0 {
             return Err(ConnectError::RefusedHere(HelloRefusal::OtherMember));
         }
         let peer = reply.capabilities;

@@ -1,6 +1,6 @@
 //! Tests the peer protocol between two nodes on loopback.
 
-use crate::peer::{HelloRefusal, PeerMessage};
+use crate::peer::{HelloRefusal, PeerMessage, Ticket};
 use quorate_base::feature_level::FeatureLevel;
 mod callers;
 mod codec;
@@ -8,6 +8,7 @@ mod first_contact;
 mod lanes;
 mod limits;
 mod names;
+mod protocols;
 mod proxies;
 mod secure;
 mod versions;
@@ -15,7 +16,7 @@ mod versions;
 use super::*;
 use crate::metrics::Metrics;
 use crate::tls::Port;
-use codec::every_message;
+pub(crate) use codec::every_message;
 use parking_lot::{Condvar, Mutex};
 use proptest::prelude::*;
 use quorate_base::env::Network;
@@ -74,40 +75,40 @@ impl Recorder {
 }
 
 impl Sink for Recorder {
-    fn counters(&self, local: u64, peer: u64) -> PeerMetrics {
-        self.metrics.network.peer(local, peer)
+    fn counters(&self, local: MemberId, peer: MemberId) -> PeerMetrics {
+        self.metrics.network.peer(local.0, peer.0)
     }
 
-    fn deliver(&self, from: u64, messages: Vec<PeerMessage>, _: usize) {
+    fn deliver(&self, from: MemberId, messages: Vec<PeerMessage>, _: usize) {
         let mut state = self.state.lock();
         while state.blocks_entries && messages.iter().any(|it| it.lane() == Lane::Entries) {
             self.changed.wait(&mut state);
         }
         state
             .delivered
-            .extend(messages.into_iter().map(|message| (from, message)));
+            .extend(messages.into_iter().map(|message| (from.0, message)));
         self.changed.notify_all();
     }
 
     fn admit(
         &self,
-        _: u64,
-        peer: u64,
+        _: MemberId,
+        peer: MemberId,
         life: PeerIncarnation,
         known: bool,
     ) -> Result<(), HelloRefusal> {
         let mut state = self.state.lock();
-        if state.stale == Some(peer) {
+        if state.stale == Some(peer.0) {
             return Err(HelloRefusal::Stale(SEEN));
         }
         let Some(met) = &mut state.met else {
             return Ok(());
         };
-        match met.get(&peer) {
+        match met.get(&peer.0) {
             Some(met) if *met == life => Ok(()),
             Some(_) => Err(HelloRefusal::OtherDirectory),
             None if known => {
-                met.insert(peer, life);
+                met.insert(peer.0, life);
                 Ok(())
             }
             None => Err(HelloRefusal::Unconfirmed),
@@ -118,30 +119,30 @@ impl Sink for Recorder {
         self.state.lock().feature_level
     }
 
-    fn leads(&self, peer: u64) -> bool {
-        self.state.lock().leader == Some(peer)
+    fn leads(&self, peer: MemberId) -> bool {
+        self.state.lock().leader == Some(peer.0)
     }
 
-    fn leader_down(&self, peer: u64) {
-        self.state.lock().down.push(peer);
+    fn leader_down(&self, peer: MemberId) {
+        self.state.lock().down.push(peer.0);
         self.changed.notify_all();
     }
 
-    fn seen(&self, _: u64) -> Option<PeerStart> {
+    fn seen(&self, _: MemberId) -> Option<PeerStart> {
         None
     }
 
-    fn urls_in(&self, membership: &[u8], peer: u64) -> Option<Vec<String>> {
+    fn urls_in(&self, membership: &[u8], peer: MemberId) -> Option<Vec<String>> {
         assert_eq!(membership, b"members");
-        self.state.lock().members.get(&peer).cloned()
+        self.state.lock().members.get(&peer.0).cloned()
     }
 
-    fn refused(&self, _: u64, by: u64, why: HelloRefusal) {
-        self.state.lock().refusals.push((by, why));
+    fn refused(&self, _: MemberId, by: MemberId, why: HelloRefusal) {
+        self.state.lock().refusals.push((by.0, why));
         self.changed.notify_all();
     }
 
-    fn connected(&self, _: u64, _: &[String]) {}
+    fn connected(&self, _: MemberId, _: &[String]) {}
 
     fn membership(&self) -> Option<Vec<u8>> {
         Some(b"members".to_vec())
@@ -149,12 +150,12 @@ impl Sink for Recorder {
 
     fn begin_snapshot(
         &self,
-        from: u64,
+        from: MemberId,
         _: SnapshotOffer,
         turn: SnapshotTurn,
         _: Beat<'_>,
     ) -> Result<Box<dyn IncomingSnapshot>, TransferError> {
-        self.state.lock().arriving = Some((from, turn));
+        self.state.lock().arriving = Some((from.0, turn));
         self.changed.notify_all();
         Err(TransferError::Protocol("only its turn is of interest"))
     }
@@ -236,7 +237,7 @@ impl Peer {
         Local {
             cluster_uuid: [uuid; 16],
             epoch,
-            member,
+            member: MemberId(member),
             life: OwnIncarnation::new([1; 16], 1, boot_nonce),
             peer_urls: vec![self.url()],
             seeds: Vec::new(),
@@ -247,12 +248,12 @@ impl Peer {
     }
 
     fn dial(&mut self, other: &Peer, as_member: u64) {
-        let peers = BTreeMap::from([(as_member, vec![other.url()])]);
+        let peers = BTreeMap::from([(MemberId(as_member), vec![other.url()])]);
         self.transport.set_peers(&peers).unwrap();
     }
 
     fn wait_for_entries_connection(&self, to: u64) {
-        let link = self.transport.links.lock()[&to].clone();
+        let link = self.transport.links.lock()[&MemberId(to)].clone();
         wait::until(
             "the connection for entries",
             Duration::from_secs(10),
@@ -265,7 +266,7 @@ impl Peer {
         let mut frames = Vec::new();
         message.put(&mut frames);
         self.transport
-            .send(to, message.lane(), frames, message.is_sent_once())
+            .send(MemberId(to), message.lane(), frames, message.is_sent_once())
     }
 }
 
@@ -316,8 +317,8 @@ fn at_most_once_messages_are_not_kept_for_a_later_connection() {
     assert_eq!(b.recorder.state.lock().delivered, [(1, ping)]);
     assert_eq!(
         once.len(),
-        14,
-        "a forward, every call, and the messages of protocols 6 to 8"
+        26,
+        "forwards, calls, lease requests, comparisons, and the messages of protocols 5 to 8"
     );
 }
 
@@ -336,7 +337,7 @@ fn message_sent_before_connecting_is_delivered_afterward() {
         .wait_for("delivery", |seen| seen.delivered.len() == 2);
     let expected = [1, 2].map(|sent_ns| (1, PeerMessage::Ping { sent_ns }));
     assert_eq!(b.recorder.state.lock().delivered, expected);
-    assert!(a.transport.connection(2).is_some());
+    assert!(a.transport.connection(MemberId(2)).is_some());
 }
 
 #[test]
@@ -372,13 +373,13 @@ fn large_message_arrives_intact_and_in_order() {
         .wait_for("connection", |seen| !seen.delivered.is_empty());
     let large = PeerMessage::Forward {
         term: Term(1),
-        commands: vec![(1, vec![9; 20 << 20].into())],
+        commands: vec![(Ticket(1), vec![9; 20 << 20].into())],
     };
     a.wait_for_entries_connection(2);
     let next = PeerMessage::CheckForwards {
         term: Term(1),
-        first: 1,
-        last: 1,
+        first: Ticket(1),
+        last: Ticket(1),
     };
     a.send(2, &large);
     a.send(2, &next);
@@ -487,7 +488,7 @@ fn second_incoming_snapshot_is_rejected_until_the_first_is_released() {
     a.identify(1, 7);
     b.identify(2, 7);
     let local = a.transport.who.load_full().unwrap();
-    let connect = || connect_snapshot(&local, 2, &a.route_to(&b));
+    let connect = || connect_snapshot(&local, MemberId(2), &a.route_to(&b));
     let stream = connect().unwrap();
     let offer = SnapshotMessage::Offer {
         term: Term(1),

@@ -96,7 +96,7 @@ impl TransferError {
 /// it.
 pub(crate) fn send_snapshot(
     local: &Local,
-    peer: u64,
+    peer: MemberId,
     route: &Route,
     id: u64,
     offer: SnapshotOffer,
@@ -159,8 +159,8 @@ pub(crate) fn send_snapshot(
 /// Receives a snapshot that `from` sends to member `local`, on the connection's thread.
 pub(super) fn receive(
     sink: &dyn Sink,
-    local: u64,
-    from: u64,
+    local: MemberId,
+    from: MemberId,
     turn: SnapshotTurn,
     reader: &mut FrameReader<&PeerStream>,
     writer: &PeerStream,
@@ -174,7 +174,6 @@ pub(super) fn receive(
     counters
         .snapshot_receive_seconds
         .observe(took.as_secs_f64());
-    let from = MemberId(from);
     match received {
         Ok(last) => {
             counters.snapshot_receives.inc();
@@ -189,7 +188,7 @@ pub(super) fn receive(
 
 fn receive_all(
     sink: &dyn Sink,
-    from: u64,
+    from: MemberId,
     turn: SnapshotTurn,
     reader: &mut FrameReader<&PeerStream>,
     writer: &PeerStream,

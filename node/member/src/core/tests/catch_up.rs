@@ -5,7 +5,7 @@ use crate::CatchUp;
 use crate::peer::PeerMessage;
 use quorate_kv::auth::AuthOp;
 use quorate_kv::{Command, MemberOp, Op, RequestId};
-use quorate_raft::{Entry, EntryId, Envelope, LogIndex, MemberId, Message, Term};
+use quorate_raft::{Entry, EntryId, Envelope, LogIndex, Message, Term};
 
 fn entry_of(index: u64, op: Op) -> Entry {
     entry(1, index, &Command::new(RequestId::default(), op).encode())
@@ -112,7 +112,7 @@ fn access_change_is_applied_while_the_own_disk_is_stalled() {
     };
     let core = &mut lone.core;
     let envelope = Envelope {
-        from: MemberId(lone.peers[0]),
+        from: lone.peers[0],
         to: core.raft.id(),
         term: Term(1),
         message: append,

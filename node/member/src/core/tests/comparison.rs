@@ -167,7 +167,7 @@ fn message_for_an_earlier_member_of_this_node_proves_nothing() {
     let lone = follower(b"a");
     let raft = &lone.core.raft;
     let envelope = |to, message| Envelope {
-        from: MemberId(lone.peers[0]),
+        from: lone.peers[0],
         to,
         term: Term(3),
         message,

@@ -18,12 +18,12 @@ fn tick(lone: &mut TestCore) {
     lone.core.update_serving();
 }
 
-fn is_voter(lone: &TestCore, id: u64) -> bool {
-    lone.core.raft.membership().voters.contains(&MemberId(id))
+fn is_voter(lone: &TestCore, id: MemberId) -> bool {
+    lone.core.raft.membership().voters.contains(&id)
 }
 
 /// Runs `check` on a leader that has been asked to remove a follower, and has told that follower.
-fn during_a_removal(check: impl FnOnce(&mut TestCore, u64)) {
+fn during_a_removal(check: impl FnOnce(&mut TestCore, MemberId)) {
     let mut lone = TestCore::elected();
     let peers = lone.peers.clone();
     let id = peers[0];
@@ -34,7 +34,7 @@ fn during_a_removal(check: impl FnOnce(&mut TestCore, u64)) {
     let request = MemberRequest {
         caller: Caller::UNKNOWN,
         change: MemberChange::Remove {
-            id,
+            id: id.0,
             expected: Some(1),
         },
     };
@@ -60,7 +60,7 @@ fn connected_voter_counts_as_started_before_it_has_published_its_name() {
     let request = MemberRequest {
         caller: Caller::UNKNOWN,
         change: MemberChange::Remove {
-            id: lone.peers[0],
+            id: lone.peers[0].0,
             expected: None,
         },
     };

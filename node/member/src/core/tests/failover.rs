@@ -5,17 +5,15 @@ use super::fixture::TestCore;
 use crate::core::input::Input;
 use quorate_base::env::real::RealDisk;
 use quorate_kv::{Command, MemberOp, Op, RequestId, Store};
-use quorate_raft::{
-    Entry, EntryId, LogIndex, MemberId, Membership, Message, Payload, RoleKind, Term,
-};
+use quorate_raft::{Entry, EntryId, LogIndex, Membership, Message, Payload, RoleKind, Term};
 use quorate_storage::revision_log::Options;
 use std::sync::Arc;
 
 /// Lets the first peer remove the peer `removed`, and returns the follower's role a turn later.
 fn role_after_removal(removed: usize, commit: u64) -> RoleKind {
     let mut lone = TestCore::of(3, 1 << 20);
-    let id = lone.peers[removed];
-    let voters = [lone.core.raft.id(), MemberId(lone.peers[1 - removed])];
+    let id = lone.peers[removed].0;
+    let voters = [lone.core.raft.id(), lone.peers[1 - removed]];
     let op = Op::Member(MemberOp::Remove { id });
     let removal = Entry {
         id: EntryId {
@@ -68,7 +66,7 @@ fn role_after_exchange(down: usize) -> RoleKind {
     let peer = lone.peers[down];
     lone.core.input(Input::PeerDown { peer });
     lone.turn();
-    assert_eq!(lone.core.raft.leader(), Some(MemberId(leader)));
+    assert_eq!(lone.core.raft.leader(), Some(leader));
 
     let disk = Arc::new(RealDisk::new(lone.root.path()));
     let (store, _) = Store::open(disk, "history", Options::default()).unwrap();

@@ -23,9 +23,9 @@ const BOOT_NONCE: u64 = 99;
 pub struct TestCore {
     pub core: Core,
     /// Its peers' IDs.
-    pub peers: Vec<u64>,
+    pub peers: Vec<MemberId>,
     /// The messages that it has sent, with their recipients.
-    pub sent: Vec<(u64, PeerMessage)>,
+    pub sent: Vec<(MemberId, PeerMessage)>,
     counter: u64,
     pub root: tempfile::TempDir,
 }
@@ -75,10 +75,10 @@ impl TestCore {
         let (store, _) = Store::open(disk, "history", options).unwrap();
         let first = new.first_entry.clone().unwrap();
         let peers = match &first.payload {
-            Payload::Membership { membership, .. } => membership.voters.iter().map(|id| id.0),
+            Payload::Membership { membership, .. } => membership.voters.iter().copied(),
             Payload::Empty | Payload::Command(_) => panic!("the first entry is a membership"),
         };
-        let peers = peers.filter(|id| *id != new.member_id).collect();
+        let peers = peers.filter(|id| id.0 != new.member_id).collect();
         let mut restored = Restored {
             hard_state: HardState {
                 term: Term(1),
@@ -89,7 +89,7 @@ impl TestCore {
             ..Restored::default()
         };
         change(new.member_id, &mut restored);
-        let raft = Node::new(raft_config(new.member_id), restored).unwrap();
+        let raft = Node::new(raft_config(MemberId(new.member_id)), restored).unwrap();
         let core = Core::new(core_config(&new), raft, store);
         let mut lone = Self {
             core,
@@ -164,16 +164,16 @@ impl TestCore {
     }
 
     /// Delivers a peer's message, and runs the event loop once.
-    pub fn hear(&mut self, from: u64, message: PeerMessage) {
+    pub fn hear(&mut self, from: MemberId, message: PeerMessage) {
         let messages = vec![message];
         self.core.input(Input::Messages { from, messages });
         self.turn();
     }
 
     /// Delivers a Raft message from a member in `term`, and runs the event loop once.
-    pub fn hear_raft(&mut self, from: u64, term: u64, message: Message) {
+    pub fn hear_raft(&mut self, from: MemberId, term: u64, message: Message) {
         let envelope = Envelope {
-            from: MemberId(from),
+            from,
             to: self.core.raft.id(),
             term: Term(term),
             message,
@@ -182,7 +182,7 @@ impl TestCore {
     }
 
     /// Returns the messages sent since the last call.
-    pub fn take_sent(&mut self) -> Vec<(u64, PeerMessage)> {
+    pub fn take_sent(&mut self) -> Vec<(MemberId, PeerMessage)> {
         std::mem::take(&mut self.sent)
     }
 
@@ -214,9 +214,9 @@ pub fn entry(term: u64, index: u64, command: &Arc<[u8]>) -> Entry {
     Entry { id, payload }
 }
 
-pub fn raft_config(id: u64) -> Config {
+pub fn raft_config(id: MemberId) -> Config {
     Config {
-        id: MemberId(id),
+        id,
         election_ticks: 10,
         heartbeat_ticks: 2,
         seed: 1,

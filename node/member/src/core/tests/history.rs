@@ -6,14 +6,14 @@ use crate::core::input::Input;
 use crate::peer::PeerMessage;
 use quorate_base::env::real::RealDisk;
 use quorate_kv::{Command, Op, Put, RequestId, Store};
-use quorate_raft::{AppendOutcome, LogIndex, Message, Repair, Term};
+use quorate_raft::{AppendOutcome, LogIndex, MemberId, Message, Repair, Term};
 use quorate_storage::revision_log::Options;
 use std::sync::Arc;
 
 const VALUE: [u8; 100] = [7; 100];
 
 /// Makes a follower acknowledge the leader's entire log.
-fn acknowledge(lone: &mut TestCore, by: u64) {
+fn acknowledge(lone: &mut TestCore, by: MemberId) {
     let last = lone.core.raft.last().index;
     let outcome = AppendOutcome::Matched { last };
     let term = lone.core.raft.term().0;

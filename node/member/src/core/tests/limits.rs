@@ -3,7 +3,7 @@
 use super::fixture::{TestCore, entry, put};
 use crate::config::{URL_BYTES_MAX, URLS_MAX};
 use crate::core::input::{AdminCall, AdminReply, Input};
-use crate::peer::{CallRefusal, ForwardRefusal, MemberChange, MemberRequest, PeerMessage};
+use crate::peer::{CallRefusal, ForwardRefusal, MemberChange, MemberRequest, PeerMessage, Ticket};
 use crate::reply::Reply;
 use crate::{AdminError, MembershipView, RequestError};
 use quorate_kv::{Caller, Command, MemberOp, Op, RequestId};
@@ -25,9 +25,9 @@ fn change(change: MemberChange, reply: AdminReply<MembershipView>) -> Input {
     Input::Admin(AdminCall::Change { request, reply })
 }
 
-fn remove(id: u64, reply: AdminReply<MembershipView>) -> Input {
+fn remove(id: MemberId, reply: AdminReply<MembershipView>) -> Input {
     let expected = None;
-    change(MemberChange::Remove { id, expected }, reply)
+    change(MemberChange::Remove { id: id.0, expected }, reply)
 }
 
 fn unsynced(lone: &TestCore) -> u64 {
@@ -73,7 +73,7 @@ fn f12_applying_pauses_until_the_state_on_disk_catches_up() {
 }
 
 /// A follower of `leader` whose state is not flushed, so that it stops applying.
-fn stuck_follower() -> (TestCore, u64, u64) {
+fn stuck_follower() -> (TestCore, MemberId, u64) {
     let mut lone = TestCore::of(3, 1);
     let leader = lone.peers[0];
     let fill = put(1, 1, &[7; 1024]);
@@ -84,11 +84,11 @@ fn stuck_follower() -> (TestCore, u64, u64) {
 
 fn append(
     lone: &mut TestCore,
-    leader: u64,
+    leader: MemberId,
     prev: u64,
     entries: Vec<quorate_raft::Entry>,
     commit: u64,
-) -> Vec<(u64, PeerMessage)> {
+) -> Vec<(MemberId, PeerMessage)> {
     lone.take_sent();
     let term = if prev == 1 { 1 } else { 2 };
     let prev = EntryId {
@@ -105,7 +105,7 @@ fn append(
     lone.take_sent()
 }
 
-fn acknowledged(sent: &[(u64, PeerMessage)]) -> Option<LogIndex> {
+fn acknowledged(sent: &[(MemberId, PeerMessage)]) -> Option<LogIndex> {
     sent.iter().find_map(|(_, message)| match message {
         PeerMessage::Raft(envelope) => match &envelope.message {
             Message::AppendResponse {
@@ -182,9 +182,9 @@ fn unreadable_entry_is_always_fatal_and_leaves_the_state_unchanged() {
     }
 }
 
-fn refusal(sent: &[(u64, PeerMessage)]) -> Option<(u64, ForwardRefusal, Vec<u64>)> {
+fn refusal(sent: &[(MemberId, PeerMessage)]) -> Option<(MemberId, ForwardRefusal, Vec<Ticket>)> {
     sent.iter().find_map(|(to, message)| match message {
-        PeerMessage::ForwardRefused { why, counters, .. } => Some((*to, *why, counters.clone())),
+        PeerMessage::ForwardRefused { why, tickets, .. } => Some((*to, *why, tickets.clone())),
         _ => None,
     })
 }
@@ -201,9 +201,12 @@ fn f14_forwarded_proposals_over_the_limit_are_rejected() {
     let refused = loop {
         let messages = vec![PeerMessage::Forward {
             term,
-            commands: vec![(taken + 1, Arc::clone(&large))],
+            commands: vec![(Ticket(taken + 1), Arc::clone(&large))],
         }];
-        lone.core.input(Input::Messages { from: 7, messages });
+        lone.core.input(Input::Messages {
+            from: MemberId(7),
+            messages,
+        });
         let refused = lone.core.effects.send.pop();
         if let Some(refused) = refused {
             break refused;
@@ -212,7 +215,10 @@ fn f14_forwarded_proposals_over_the_limit_are_rejected() {
         assert!(taken < 1000, "nothing is refused");
     };
     let refused = refusal(&[refused]);
-    assert_eq!(refused, Some((7, ForwardRefusal::Busy, vec![taken + 1])));
+    assert_eq!(
+        refused,
+        Some((MemberId(7), ForwardRefusal::Busy, vec![Ticket(taken + 1)]))
+    );
     // Raft accepts only part of the queue at first. The rest is proposed after that part commits.
     lone.turn();
     lone.turn();
@@ -227,14 +233,17 @@ fn rejected_forwarded_command_is_reported_to_its_sender() {
     lone.take_sent();
     for why in [ForwardRefusal::Inadmissible, ForwardRefusal::NoSpace] {
         lone.core.input(Input::ForwardRefused {
-            from: 7,
+            from: MemberId(7),
             term,
             why,
-            counters: vec![3, 4],
+            tickets: vec![Ticket(3), Ticket(4)],
         });
         lone.turn();
         let refused = refusal(&lone.take_sent());
-        assert_eq!(refused, Some((7, why, vec![3, 4])));
+        assert_eq!(
+            refused,
+            Some((MemberId(7), why, vec![Ticket(3), Ticket(4)]))
+        );
     }
 }
 
@@ -269,9 +278,9 @@ fn g16_membership_reply_is_accepted_only_from_the_member_that_was_asked() {
 }
 
 /// Returns how many forwards and calls the follower has sent to `leader` since the last check.
-fn asked(lone: &mut TestCore, leader: u64) -> usize {
+fn asked(lone: &mut TestCore, leader: MemberId) -> usize {
     let sent = lone.take_sent();
-    let asks = |(to, message): &&(u64, PeerMessage)| {
+    let asks = |(to, message): &&(MemberId, PeerMessage)| {
         let asks = matches!(
             message,
             PeerMessage::Forward { .. } | PeerMessage::Call { .. }
@@ -294,13 +303,13 @@ fn rejected_request_is_resent_after_a_tick_or_on_a_leader_change() {
     lone.turn();
     let sent = lone.take_sent();
     assert_eq!(sent.len(), 2, "a proposal and a call: {sent:?}");
-    let refuse = |lone: &mut TestCore, sent: &[(u64, PeerMessage)]| {
+    let refuse = |lone: &mut TestCore, sent: &[(MemberId, PeerMessage)]| {
         for (_, message) in sent {
             let refusal = match message {
                 PeerMessage::Forward { term, commands } => PeerMessage::ForwardRefused {
                     term: *term,
                     why: ForwardRefusal::NotLeader,
-                    counters: commands.iter().map(|(counter, _)| *counter).collect(),
+                    tickets: commands.iter().map(|(ticket, _)| *ticket).collect(),
                 },
                 PeerMessage::Call { call, .. } => PeerMessage::CallReply {
                     call: *call,
@@ -369,12 +378,14 @@ fn membership_view_has_the_index_of_the_applied_membership() {
         (view.index, view.settled, view.members.len())
     };
     assert_eq!(shown(&lone), (1, true, 3));
-    let op = Op::Member(MemberOp::Remove { id: lone.peers[1] });
+    let op = Op::Member(MemberOp::Remove {
+        id: lone.peers[1].0,
+    });
     let request = RequestId::default();
     let removal = Entry {
         id: entry(2, 2, &put(1, 1, b"")).id,
         payload: Payload::Membership {
-            membership: Membership::of_voters([lone.core.raft.id(), MemberId(leader)]).into(),
+            membership: Membership::of_voters([lone.core.raft.id(), leader]).into(),
             context: Command::new(request, op).encode(),
         },
     };
@@ -430,13 +441,13 @@ fn membership_change_with_malformed_urls_never_reaches_the_log() {
             learner: true,
             expected: None,
         };
-        let id = lone.core.id();
+        let id = lone.core.id().0;
         let update = MemberChange::Update { id, peer_urls };
         for change in [add, update] {
             let request = request(change);
-            lone.hear(7, PeerMessage::Call { call: 1, request });
+            lone.hear(MemberId(7), PeerMessage::Call { call: 1, request });
             let reply = (
-                7,
+                MemberId(7),
                 PeerMessage::CallReply {
                     call: 1,
                     outcome: Err(CallRefusal::Invalid),
@@ -459,7 +470,7 @@ fn membership_change_records_its_caller() {
         ..Caller::UNKNOWN
     };
     let update = MemberChange::Update {
-        id: lone.core.id(),
+        id: lone.core.id().0,
         peer_urls: vec!["http://127.0.0.1:2".to_owned()],
     };
     let request = MemberRequest {

@@ -50,11 +50,7 @@ fn b07_impossible_messages_are_dropped_and_the_member_keeps_running() {
     ];
     for (case, term, lie) in lies {
         lone.hear_raft(peers[1], term, lie);
-        assert_eq!(
-            lone.core.raft.leader().map(|id| id.0),
-            Some(peers[0]),
-            "{case}"
-        );
+        assert_eq!(lone.core.raft.leader(), Some(peers[0]), "{case}");
         assert_eq!(lone.core.raft.role(), RoleKind::Follower);
     }
     let more = append(id(2, 3), vec![entry(2, 4, &good)], 4);

@@ -3,7 +3,7 @@
 use super::fixture::TestCore;
 use crate::RequestError;
 use crate::core::input::Input;
-use crate::peer::{Capabilities, LeaseQuestion, PeerMessage};
+use crate::peer::{Capabilities, LeaseQuestion, PeerMessage, Protocol};
 use crate::reply::{Answer, Reply};
 use quorate_raft::{AppendOutcome, Envelope, LogIndex, MemberId, Message, ReadId, Term};
 
@@ -25,7 +25,7 @@ fn read(lone: &mut TestCore) -> Answer<Result<(), RequestError>> {
     answer
 }
 
-fn raft_messages(lone: &mut TestCore) -> impl Iterator<Item = (u64, Message)> + use<> {
+fn raft_messages(lone: &mut TestCore) -> impl Iterator<Item = (MemberId, Message)> + use<> {
     let sent = lone.take_sent().into_iter();
     sent.filter_map(|(to, message)| match message {
         PeerMessage::Raft(Envelope { message, .. }) => Some((to, message)),
@@ -42,7 +42,7 @@ fn asked_round(lone: &mut TestCore) -> Option<ReadId> {
 
 fn confirm(lone: &mut TestCore, term: u64, read: ReadId) {
     let floor = Some(LogIndex(1));
-    let leader = lone.core.raft.leader().unwrap().0;
+    let leader = lone.core.raft.leader().unwrap();
     lone.hear_raft(leader, term, Message::ReadIndexResponse { read, floor });
 }
 
@@ -88,7 +88,8 @@ fn lease_renewal_succeeds_once_a_read_barrier_confirms_the_leader() {
 
 #[test]
 fn lease_renewal_does_not_wait_for_entries_that_this_member_lacks() {
-    for (protocol, expected) in [(8, Some(Some(9000))), (7, None)] {
+    let Protocol(current) = Protocol::CURRENT_LEASE_REPLIES;
+    for (protocol, expected) in [(current, Some(Some(9000))), (current - 1, None)] {
         let mut lone = follower();
         let leader = lone.peers[0];
         lone.core.set_connected([(leader, 0)].into());
@@ -117,7 +118,7 @@ fn leader_applies_what_it_has_committed_before_it_renews_a_lease() {
 
     let last = lone.core.raft.last().index;
     let commits = PeerMessage::Raft(Envelope {
-        from: MemberId(peer),
+        from: peer,
         to: lone.core.raft.id(),
         term: Term(2),
         message: Message::AppendResponse {
@@ -154,7 +155,7 @@ fn lease_renewal_is_not_acknowledged_if_the_leader_has_changed() {
 }
 
 /// Makes both followers acknowledge the leader's log. Returns the peers notified of the commit.
-fn acknowledge(lone: &mut TestCore) -> Vec<u64> {
+fn acknowledge(lone: &mut TestCore) -> Vec<MemberId> {
     lone.take_sent();
     for peer in lone.peers.clone() {
         let last = lone.core.raft.last().index;
@@ -164,12 +165,12 @@ fn acknowledge(lone: &mut TestCore) -> Vec<u64> {
     told(lone)
 }
 
-fn told(lone: &mut TestCore) -> Vec<u64> {
+fn told(lone: &mut TestCore) -> Vec<MemberId> {
     let told = raft_messages(lone).filter(|(_, it)| matches!(it, Message::Committed { .. }));
     told.map(|(to, _)| to).collect()
 }
 
-fn write(lone: &mut TestCore) -> Vec<u64> {
+fn write(lone: &mut TestCore) -> Vec<MemberId> {
     let _answer = lone.propose(b"v");
     lone.turn();
     acknowledge(lone)

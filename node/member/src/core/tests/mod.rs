@@ -9,6 +9,7 @@ mod history;
 mod limits;
 mod message_filter;
 mod messages;
+mod protocols;
 mod refusals;
 mod stalled;
 mod views;

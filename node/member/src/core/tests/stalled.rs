@@ -2,7 +2,7 @@
 
 use super::fixture::TestCore;
 use crate::peer::{Capabilities, PeerMessage};
-use quorate_raft::{AppendOutcome, Envelope, LogIndex, MemberId, Message, Term};
+use quorate_raft::{AppendOutcome, Envelope, LogIndex, Message, Term};
 
 /// Returns whether a leader still leads after its write of entry 3 has hung for four seconds. Its
 /// followers respond, but have only the entries up to `last`.
@@ -17,7 +17,7 @@ fn leads_after_a_stall(last: LogIndex) -> bool {
         for peer in &peers {
             let outcome = AppendOutcome::Matched { last };
             let envelope = Envelope {
-                from: MemberId(*peer),
+                from: *peer,
                 to: core.raft.id(),
                 term: Term(2),
                 message: Message::AppendResponse { outcome },

@@ -72,9 +72,9 @@ fn replaced_by(new: &NewMember, value: &[u8]) -> Event {
 }
 
 fn committed(new: &NewMember, entries: Vec<Entry>) -> Event {
-    let leader = new.member_id ^ 1;
+    let leader = MemberId(new.member_id ^ 1);
     let envelope = Envelope {
-        from: MemberId(leader),
+        from: leader,
         to: MemberId(new.member_id),
         term: Term(2),
         message: Message::Append {

@@ -48,7 +48,7 @@ pub const LOGGED: u64 = 10;
 /// The last index of the snapshot.
 pub const NEW: u64 = 40;
 /// The leader's member ID.
-pub const LEADER: u64 = 9;
+pub const LEADER: MemberId = MemberId(9);
 
 pub fn member() -> NewMember {
     member_at([1, 2, 3], 0)
@@ -165,7 +165,7 @@ pub fn snapshot_at(new: &NewMember, last: u64) -> (Snapshot, SnapshotMeta, u64) 
 /// Opens a member's directory as a start does.
 pub fn open(disk: &SimDisk, new: &NewMember, incarnation: u64) -> (Wal, Core) {
     let (wal, store, restored) = start(disk, new, incarnation);
-    let raft = Node::new(raft_config(new.member_id), restored).unwrap();
+    let raft = Node::new(raft_config(MemberId(new.member_id)), restored).unwrap();
     (wal, Core::new(core_config(new), raft, store))
 }
 
@@ -198,7 +198,7 @@ fn level_writer() -> quorate_storage::FeatureLevelWriter {
 fn introduced_peers(disk: &SimDisk, new: &NewMember, core: &Core) -> PeersSeen {
     let mut seen = PeersSeen::open(disk.door(), [1; 16], false).unwrap();
     let leader = LEADER_LIFE.told_to(new.member_id);
-    seen.introduce(MemberId(LEADER), leader, true).unwrap();
+    seen.introduce(LEADER, leader, true).unwrap();
     let members = core.raft().membership().all_voters();
     for other in members.filter(|id| id.0 != new.member_id) {
         let life = OwnIncarnation::new([1; 16], 2, 1).told_to(new.member_id);
@@ -268,7 +268,7 @@ pub fn running<T>(
         local: Local {
             cluster_uuid: new.cluster.uuid,
             epoch: new.epoch,
-            member: new.member_id,
+            member: MemberId(new.member_id),
             life: OwnIncarnation::new([1; 16], 2, 1),
             peer_urls: Vec::new(),
             seeds: Vec::new(),
@@ -291,10 +291,10 @@ pub fn hear_leader(driver: &mut Driver) {
 }
 
 /// Delivers a heartbeat from `leader` in `term`.
-pub fn hear_leader_of(driver: &mut Driver, leader: u64, term: u64) {
+pub fn hear_leader_of(driver: &mut Driver, leader: MemberId, term: u64) {
     let heartbeat = Envelope {
-        from: MemberId(leader),
-        to: MemberId(driver.core.id()),
+        from: leader,
+        to: driver.core.id(),
         term: Term(term),
         message: Message::Heartbeat {
             commit: LogIndex(0),
@@ -330,7 +330,7 @@ fn arrived(
     disk: &SimDisk,
     snapshot: &Snapshot,
     meta: &SnapshotMeta,
-    from: u64,
+    from: MemberId,
 ) -> (ReceivedSnapshot, Answer<LogIndex>) {
     offered(received(disk.door(), snapshot), meta, from)
 }
@@ -345,7 +345,7 @@ pub fn arrived_at(driver: &Driver, snapshot: &Snapshot, meta: &SnapshotMeta) -> 
 fn offered(
     receiver: SnapshotReceiver,
     meta: &SnapshotMeta,
-    from: u64,
+    from: MemberId,
 ) -> (ReceivedSnapshot, Answer<LogIndex>) {
     let (done, told) = Reply::channel();
     let snapshot = ReceivedSnapshot {
@@ -458,7 +458,7 @@ fn member_responds_only_to_its_leader_while_installing_a_snapshot() {
     let other = voters.max().unwrap();
     let campaign = Envelope {
         from: other,
-        to: MemberId(driver.core.id()),
+        to: driver.core.id(),
         term: Term(TERM + 1),
         message: Message::Vote {
             last: meta.last,
@@ -466,7 +466,7 @@ fn member_responds_only_to_its_leader_while_installing_a_snapshot() {
         },
     };
     driver.core.input(Input::Messages {
-        from: other.0,
+        from: other,
         messages: vec![PeerMessage::Raft(campaign)],
     });
     driver.core.collect();
@@ -498,8 +498,8 @@ fn snapshot_installs_even_if_its_entries_arrive_in_the_meantime() {
         .unwrap();
     let all = log(&new, NEW);
     let append = Envelope {
-        from: MemberId(LEADER),
-        to: MemberId(driver.core.id()),
+        from: LEADER,
+        to: driver.core.id(),
         term: Term(TERM),
         message: Message::Append {
             prev: all[0].id,
@@ -604,7 +604,7 @@ fn d05_snapshot_from_a_non_leader_is_rejected_and_changes_nothing() {
     let (snapshot, meta, _) = snapshot(&new);
     let mut driver = driver(&disk, &new);
     // The second snapshot comes from a former leader, after the current one is known.
-    for from in [LEADER, LEADER + 1] {
+    for from in [LEADER, MemberId(LEADER.0 + 1)] {
         let (snapshot, mut told) = arrived(&disk, &snapshot, &meta, from);
         driver.install(snapshot).unwrap();
         assert_eq!(told.try_recv(), Ok(LogIndex(0)), "not installed: {from}");

@@ -10,7 +10,7 @@ use crate::lifecycle::tests::{LOGGED, TRIMMED, flip_manifest, segments, start, s
 use crate::peer::PeerMessage;
 use quorate_base::env::Disk;
 use quorate_base::env::sim::SimDisk;
-use quorate_raft::{Envelope, LogIndex, MemberId, Message, Term};
+use quorate_raft::{Envelope, LogIndex, Message, Term};
 use std::collections::BTreeSet;
 
 /// Runs the event loop until it has nothing left to do.
@@ -21,8 +21,8 @@ fn settle(driver: &mut Driver) {
 /// Lets the member apply its log up to `commit`.
 fn apply(driver: &mut Driver, commit: u64) {
     let heartbeat = Envelope {
-        from: MemberId(LEADER),
-        to: MemberId(driver.core.id()),
+        from: LEADER,
+        to: driver.core.id(),
         term: Term(TERM),
         message: Message::Heartbeat {
             commit: LogIndex(commit),

@@ -75,7 +75,7 @@ impl Pair {
     /// Starts a transfer, and returns the snapshot once it has arrived.
     fn send(&mut self, term: u64) -> Box<ReceivedSnapshot> {
         self.sender.send_snapshot(SnapshotWanted {
-            to: MemberId(self.receiver.core.id()),
+            to: self.receiver.core.id(),
             term: Term(term),
             at_least: LogIndex(OLD),
         });

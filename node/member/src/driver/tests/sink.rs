@@ -18,7 +18,7 @@ use quorate_support::wait;
 use std::sync::Arc;
 use std::time::Duration;
 
-const PEER: u64 = 77;
+const PEER: MemberId = MemberId(77);
 
 fn sink(driver: &Driver, disk: Arc<dyn Disk>) -> PeerSink {
     PeerSink::new(
@@ -39,7 +39,7 @@ fn late_handshake_of_a_removed_member_is_not_recorded_for_its_successor() {
     let sink = sink(&driver, disk.door());
     // A peer presents another directory ID to each member that it calls.
     let peer = OwnIncarnation::new([7; 16], 1, 1);
-    let admit = |local| sink.admit(local, PEER, peer.told_to(local), true);
+    let admit = |local| sink.admit(MemberId(local), PEER, peer.told_to(local), true);
     assert_eq!(admit(removed), Err(HelloRefusal::NotReady));
     assert_eq!(admit(successor.member_id), Ok(()));
 }
@@ -105,19 +105,19 @@ fn clock_of_a_removed_member_no_longer_helps_to_outvote_ours() {
     let report_wrong_clocks = || {
         for peer in &peers {
             let unix_ms = own_ms + HOUR_MS;
-            sink.deliver(peer.0, vec![PeerMessage::Time { sent_ns, unix_ms }], 0);
+            sink.deliver(*peer, vec![PeerMessage::Time { sent_ns, unix_ms }], 0);
         }
     };
     report_wrong_clocks();
     assert_eq!(driver.shared.read_time().unix_ms, own_ms + HOUR_MS);
 
-    sink.deliver(peers[0].0, vec![removal(own_id, peers[0], peers[1])], 0);
+    sink.deliver(peers[0], vec![removal(own_id, peers[0], peers[1])], 0);
     let mut batch = Vec::new();
     wait::until("the removal", Duration::from_secs(60), || {
         let inbox = &driver.shared.turns.inbox;
         inbox.wait_and_drain(&mut batch, Duration::ZERO);
         driver.turn(&mut batch).unwrap();
-        driver.gone.contains(&peers[1].0)
+        driver.gone.contains(&peers[1])
     })
     .unwrap();
     assert_eq!(driver.shared.read_time().unix_ms, own_ms);

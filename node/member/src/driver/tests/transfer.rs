@@ -2,8 +2,8 @@
 //! receiver's clock.
 
 use super::install::{
-    LEADER_LIFE, NEW, TERM, driver_with, follower, hear_leader, hear_leader_of, install_whole,
-    member, snapshot_at,
+    LEADER, LEADER_LIFE, NEW, TERM, driver_with, follower, hear_leader, hear_leader_of,
+    install_whole, member, snapshot_at,
 };
 use crate::driver::Driver;
 use crate::driver::event::Event;
@@ -14,7 +14,7 @@ use crate::transport::{
 use quorate_base::env::Clock;
 use quorate_base::env::real::SystemClock;
 use quorate_base::incarnation::OwnIncarnation;
-use quorate_raft::{LogIndex, SnapshotMeta, Term};
+use quorate_raft::{LogIndex, MemberId, SnapshotMeta, Term};
 use quorate_storage::revision_log::Snapshot;
 use quorate_support::wait;
 use std::io::Write;
@@ -39,7 +39,7 @@ impl Clock for JumpingClock {
 /// A fake leader that only sends snapshots.
 struct Leader {
     local: Local,
-    to: u64,
+    to: MemberId,
     url: String,
 }
 
@@ -47,7 +47,7 @@ impl Leader {
     fn of(driver: &Driver, url: String) -> Self {
         let ours = &driver.history.local;
         let local = Local {
-            member: 9,
+            member: LEADER,
             life: LEADER_LIFE,
             ..ours.clone()
         };
@@ -150,7 +150,7 @@ fn d05_new_leader_sends_its_snapshot_while_the_old_leaders_transfer_hangs() {
     let successor = voters.iter().find(|id| id.0 != new.member_id).unwrap();
     let successor = Leader {
         local: Local {
-            member: successor.0,
+            member: *successor,
             life: OwnIncarnation::new([1; 16], 2, 1),
             ..leader.local.clone()
         },

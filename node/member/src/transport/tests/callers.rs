@@ -12,7 +12,7 @@ fn peer_with_an_outdated_url_is_dialed_at_the_address_it_calls_from() {
     b.identify(2, 7);
     // Nothing listens at this address, as if DNS still had the peer's old one.
     let stale = format!("http://127.0.0.9:{}", b.address.port());
-    let peers = BTreeMap::from([(2, vec![stale])]);
+    let peers = BTreeMap::from([(MemberId(2), vec![stale])]);
     a.transport.set_peers(&peers).unwrap();
     a.send(2, &PeerMessage::Ping { sent_ns: 1 });
     b.dial(&a, 1);
@@ -32,9 +32,9 @@ fn restarted_peer_replaces_old_connection() {
     old.recorder
         .wait_for("delivery", |seen| !seen.delivered.is_empty());
     // The old process hangs. Its connection stays open, but nothing reads from it.
-    let peers = BTreeMap::from([(2, vec![new.url()])]);
+    let peers = BTreeMap::from([(MemberId(2), vec![new.url()])]);
     a.transport.set_peers(&peers).unwrap();
-    assert!(a.transport.connection(2).is_some());
+    assert!(a.transport.connection(MemberId(2)).is_some());
     new.identify_as(2, 7, 21);
     new.dial(&a, 1);
     wait::until(
@@ -56,7 +56,7 @@ fn peer_that_restarts_during_a_handshake_is_redialed_at_its_new_address() {
     let old = std::net::TcpListener::bind(("127.0.0.9", new.address.port())).unwrap();
     let url = format!("http://{}", old.local_addr().unwrap());
     a.transport
-        .set_peers(&BTreeMap::from([(2, vec![url])]))
+        .set_peers(&BTreeMap::from([(MemberId(2), vec![url])]))
         .unwrap();
     let (mut stream, _) = old.accept().unwrap();
     FrameReader::new(&stream).next_frame().unwrap();

@@ -94,9 +94,30 @@ fn every_raft_message() -> Vec<Message> {
     ]
 }
 
-pub(super) fn every_message() -> Vec<PeerMessage> {
+fn raft_messages_for_repairs() -> [Message; 4] {
+    [
+        Message::Fetch {
+            first: LogIndex(4),
+            last: LogIndex(6),
+        },
+        Message::Fetched {
+            last: LogIndex(6),
+            remnants: Vec::new(),
+        },
+        Message::Offer {
+            prev: id(2, 6),
+            entries: Vec::new(),
+            end: id(2, 9),
+        },
+        Message::Counted { last: id(2, 4) },
+    ]
+}
+
+/// Returns a sample of each kind of message.
+pub(crate) fn every_message() -> Vec<PeerMessage> {
     let mut all: Vec<PeerMessage> = every_raft_message()
         .into_iter()
+        .chain(raft_messages_for_repairs())
         .map(|message| Envelope {
             from: MemberId(1),
             to: MemberId(2),
@@ -130,12 +151,7 @@ pub(super) fn every_message() -> Vec<PeerMessage> {
     all.extend([
         PeerMessage::Forward {
             term: Term(4),
-            commands: vec![(1, Arc::from(&b"x"[..])); 2],
-        },
-        PeerMessage::ForwardRefused {
-            term: Term(4),
-            why: ForwardRefusal::Busy,
-            counters: vec![1, 2],
+            commands: vec![(Ticket(1), Arc::from(&b"x"[..])); 2],
         },
         PeerMessage::CallReply {
             call: 5,
@@ -147,10 +163,14 @@ pub(super) fn every_message() -> Vec<PeerMessage> {
         },
         PeerMessage::Ping { sent_ns: 1 },
         PeerMessage::Pong { sent_ns: 1 },
+        PeerMessage::Watched,
         PeerMessage::HistoryWanted {
             at_least: LogIndex(3),
         },
     ]);
+    all.extend(forward_refusals());
+    all.extend(lease_and_comparison_messages());
+    all.extend(messages_of_protocols_5_and_6());
     all.extend(messages_of_protocol_7());
     all.push(PeerMessage::Health {
         report: [1, 2].into(),
@@ -158,17 +178,60 @@ pub(super) fn every_message() -> Vec<PeerMessage> {
     all
 }
 
-fn messages_of_protocol_7() -> [PeerMessage; 6] {
+fn forward_refusals() -> [PeerMessage; 5] {
+    use ForwardRefusal::{Busy, Inadmissible, Lost, NoSpace, NotLeader};
+    [NotLeader, Busy, Inadmissible, NoSpace, Lost].map(|why| PeerMessage::ForwardRefused {
+        term: Term(4),
+        why,
+        tickets: vec![Ticket(1), Ticket(2)],
+    })
+}
+
+fn lease_and_comparison_messages() -> [PeerMessage; 4] {
     [
-        PeerMessage::ForwardRefused {
+        PeerMessage::Leases {
             term: Term(4),
-            why: ForwardRefusal::Lost,
-            counters: vec![3],
+            call: 5,
+            questions: vec![crate::peer::LeaseQuestion {
+                id: 7,
+                renews: true,
+            }],
         },
+        PeerMessage::LeasesReply {
+            call: 5,
+            answers: vec![Some(9000), None],
+        },
+        PeerMessage::Compare {
+            index: LogIndex(3),
+            digest: 77,
+        },
+        PeerMessage::Compared { is_equal: true },
+    ]
+}
+
+fn messages_of_protocols_5_and_6() -> [PeerMessage; 5] {
+    [
+        PeerMessage::RaiseFeatureLevel,
+        PeerMessage::Time {
+            sent_ns: 1,
+            unix_ms: 2,
+        },
+        PeerMessage::BackupReport {
+            report: [1, 2].into(),
+        },
+        PeerMessage::BackupCheck,
+        PeerMessage::Resources {
+            report: crate::peer::ResourceReport::default(),
+        },
+    ]
+}
+
+fn messages_of_protocol_7() -> [PeerMessage; 5] {
+    [
         PeerMessage::CheckForwards {
             term: Term(4),
-            first: 3,
-            last: 5,
+            first: Ticket(3),
+            last: Ticket(5),
         },
         PeerMessage::Serving {
             report: crate::peer::ServingReport {
@@ -177,7 +240,7 @@ fn messages_of_protocol_7() -> [PeerMessage; 6] {
                 is_lagging: false,
                 is_leaving: true,
                 is_drained: false,
-                removes: 7,
+                removes: MemberId(7),
             },
         },
         PeerMessage::FetchValues {
@@ -194,7 +257,7 @@ fn messages_of_protocol_7() -> [PeerMessage; 6] {
 }
 
 /// Returns a message's encoding, without the frame header.
-fn bytes_of(message: &PeerMessage) -> Vec<u8> {
+pub(super) fn bytes_of(message: &PeerMessage) -> Vec<u8> {
     let mut frame = Vec::new();
     message.put(&mut frame);
     FrameReader::new(frame.as_slice())

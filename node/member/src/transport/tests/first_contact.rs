@@ -53,7 +53,7 @@ fn impostor_is_rejected_learns_nothing_and_does_not_block_the_member() {
         ..local
     };
     for purpose in [Purpose::Messages, Purpose::Snapshot] {
-        let answer = call(&b, &forged.hello(2, purpose));
+        let answer = call(&b, &forged.hello(MemberId(2), purpose));
         let refusal = answer.refusal.unwrap();
         // The reason depends on whether the impersonated member has connected yet.
         assert!(
@@ -84,7 +84,9 @@ fn c15_unknown_caller_is_admitted_once_a_known_member_lists_it() {
     old.dial(&leader, 1);
     let mut caller = wary(4);
     for (id, peer) in [(3, &new), (2, &old)] {
-        let hello = caller.local(1, 4, 7, 4).hello(id, Purpose::Messages);
+        let hello = caller
+            .local(1, 4, 7, 4)
+            .hello(MemberId(id), Purpose::Messages);
         assert_eq!(call(peer, &hello).refusal, Some(HelloRefusal::Unconfirmed));
         let urls = BTreeMap::from([(4, vec![caller.url()])]);
         peer.recorder.state.lock().members = urls;

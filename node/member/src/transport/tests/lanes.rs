@@ -5,7 +5,7 @@ use super::*;
 fn forward(ticket: u64) -> PeerMessage {
     PeerMessage::Forward {
         term: Term(1),
-        commands: vec![(ticket, vec![9; 1 << 20].into())],
+        commands: vec![(Ticket(ticket), vec![9; 1 << 20].into())],
     }
 }
 
@@ -47,7 +47,7 @@ fn older_peer_gets_everything_in_order_on_one_connection() {
     a.send(2, &ping);
     b.recorder
         .wait_for("delivery", |seen| seen.delivered.len() == 3);
-    assert!(!a.transport.links.lock()[&2].has_entries_connection());
+    assert!(!a.transport.links.lock()[&MemberId(2)].has_entries_connection());
     let delivered = &b.recorder.state.lock().delivered;
     assert_eq!(delivered[1..], [(1, forward(1)), (1, ping)]);
 }
@@ -62,12 +62,12 @@ fn leader_is_reported_down_only_after_its_last_entries() {
     recorder.state.lock().blocks_entries = true;
     let last = PeerMessage::CheckForwards {
         term: Term(1),
-        first: 1,
-        last: 1,
+        first: Ticket(1),
+        last: Ticket(1),
     };
     leader.send(2, &last);
     drop(leader);
-    let is_refused = || follower.transport.is_refused(1);
+    let is_refused = || follower.transport.is_refused(MemberId(1));
     wait::until("a refused dial", Duration::from_secs(10), || {
         follower.send(1, &PeerMessage::Ping { sent_ns: 1 });
         is_refused()

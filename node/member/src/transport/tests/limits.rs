@@ -57,7 +57,7 @@ fn f14_oversized_first_frame_closes_the_connection() {
 fn f14_frame_that_arrives_too_slowly_closes_its_connection() {
     let mut b = Peer::start();
     b.identify(2, 7);
-    let hello = b.local(1, 1, 7, 1).hello(2, Purpose::Messages);
+    let hello = b.local(1, 1, 7, 1).hello(MemberId(2), Purpose::Messages);
     let mut said = Vec::new();
     hello.put(&mut said);
     let announced = (1_u32 << 20).to_le_bytes();
@@ -95,7 +95,8 @@ fn traffic_and_connections_are_counted_per_peer() {
     PeerMessage::Ping { sent_ns: 1 }.put(&mut frame);
     let bytes = frame.len() as u64;
     assert_eq!(
-        a.transport.send(2, Lane::Control, frame.clone(), false),
+        a.transport
+            .send(MemberId(2), Lane::Control, frame.clone(), false),
         Sent::Disconnected
     );
     a.dial(&b, 2);

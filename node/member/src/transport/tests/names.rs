@@ -26,13 +26,15 @@ fn named(peer: &Peer) -> String {
 }
 
 /// Starts member 1 with the saved `addresses`, and lets it dial `other` by name.
-fn caller(dns: &Arc<Dns>, addresses: Vec<(u64, PeerAddress)>, other: &Peer) -> Peer {
+fn caller(dns: &Arc<Dns>, addresses: Vec<(MemberId, PeerAddress)>, other: &Peer) -> Peer {
     let mut peer = Peer::start();
     peer.dialer.network = dns.clone();
     let mut local = peer.local(1, 1, 7, 1);
-    local.addresses.by_member.extend(addresses);
+    for (id, address) in addresses {
+        local.addresses.by_member.insert(id.0, address);
+    }
     peer.transport.identify(Some(local));
-    let peers = BTreeMap::from([(2, vec![named(other)])]);
+    let peers = BTreeMap::from([(MemberId(2), vec![named(other)])]);
     peer.transport.set_peers(&peers).unwrap();
     peer
 }
@@ -55,7 +57,7 @@ fn peer_is_reached_without_dns_after_a_reset_and_after_a_restart() {
     wait_for_ping(&a, &b, 1);
 
     *dns.0.lock() = None;
-    b.transport.disconnect(1);
+    b.transport.disconnect(MemberId(1));
     wait_for_ping(&a, &b, 2);
 
     let saved = a.transport.addresses();
@@ -73,7 +75,10 @@ fn saved_address_of_a_peer_that_has_moved_is_replaced_from_dns() {
         ip: ip.to_owned(),
     };
     let dns = Arc::new(Dns(Mutex::new(Some(b.address))));
-    let a = caller(&dns, vec![(2, address("::1"))], &b);
+    let a = caller(&dns, vec![(MemberId(2), address("::1"))], &b);
     wait_for_ping(&a, &b, 1);
-    assert_eq!(a.transport.addresses(), [(2, address("127.0.0.1"))]);
+    assert_eq!(
+        a.transport.addresses(),
+        [(MemberId(2), address("127.0.0.1"))]
+    );
 }

@@ -12,7 +12,9 @@ fn relayed() -> (Peer, Peer, Relay) {
 
     let relay = Relay::start(0, b.address.port(), Link::Open).unwrap();
     let urls = vec![format!("http://{}", relay.endpoint())];
-    a.transport.set_peers(&BTreeMap::from([(2, urls)])).unwrap();
+    a.transport
+        .set_peers(&BTreeMap::from([(MemberId(2), urls)]))
+        .unwrap();
     a.wait_for_entries_connection(2);
     (a, b, relay)
 }
@@ -23,7 +25,7 @@ fn connection_that_a_proxy_keeps_open_is_closed_when_it_delivers_nothing() {
 
     relay.set(Link::Frozen);
     wait::until("the connection to close", Duration::from_secs(30), || {
-        a.transport.connection(2).is_none()
+        a.transport.connection(MemberId(2)).is_none()
     })
     .unwrap();
 

@@ -63,12 +63,12 @@ fn messages_over_tls_arrive_intact_and_in_order() {
         .wait_for("connection", |seen| !seen.delivered.is_empty());
     let large = PeerMessage::Forward {
         term: Term(1),
-        commands: vec![(1, vec![9; 20 << 20].into())],
+        commands: vec![(Ticket(1), vec![9; 20 << 20].into())],
     };
     let small = |number| PeerMessage::CheckForwards {
         term: Term(1),
-        first: number,
-        last: number,
+        first: Ticket(number),
+        last: Ticket(number),
     };
     a.wait_for_entries_connection(2);
     a.send(2, &large);
@@ -96,7 +96,7 @@ fn message_that_fills_the_socket_arrives_when_the_tls_peer_resumes() {
     b.recorder
         .wait_for("connection", |seen| !seen.delivered.is_empty());
     a.wait_for_entries_connection(2);
-    let is_writing = || a.transport.links.lock()[&2].is_writing();
+    let is_writing = || a.transport.links.lock()[&MemberId(2)].is_writing();
     wait::until("an idle link", Duration::from_secs(10), || !is_writing()).unwrap();
     // The peer stops reading, because it cannot deliver.
     let stalled = b.recorder.state.lock();
@@ -105,7 +105,7 @@ fn message_that_fills_the_socket_arrives_when_the_tls_peer_resumes() {
         let number = sent.len() as u64;
         let message = PeerMessage::Forward {
             term: Term(1),
-            commands: vec![(number, vec![9; 20_000].into())],
+            commands: vec![(Ticket(number), vec![9; 20_000].into())],
         };
         assert_eq!(a.send(2, &message), Sent::Accepted);
         sent.push((1, message));
@@ -149,7 +149,7 @@ fn tls_member_dials_a_plaintext_url_only_after_that_peer_has_connected() {
     let mut secure = member(&ca, 1);
     let mut plain = Peer::start();
     secure.dial(&plain, 2);
-    let dialer = || secure.transport.route(2).unwrap().dialer;
+    let dialer = || secure.transport.route(MemberId(2)).unwrap().dialer;
     assert!(!dialer().allows_plaintext);
 
     plain.dialer.tls = Some(port(&ca.leaf("member", LOCAL), &ca).0);
@@ -183,7 +183,14 @@ fn tls_member_dials_a_plaintext_peer_that_connected_first() {
         .wait_for("the message", |seen| !seen.delivered.is_empty());
 
     secure.dial(&plain, 2);
-    assert!(secure.transport.route(2).unwrap().dialer.allows_plaintext);
+    assert!(
+        secure
+            .transport
+            .route(MemberId(2))
+            .unwrap()
+            .dialer
+            .allows_plaintext
+    );
 }
 
 #[test]

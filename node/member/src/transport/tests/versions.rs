@@ -34,7 +34,7 @@ fn peers_agree_on_the_latest_protocol_that_both_speak() {
         a.send(2, &PeerMessage::Ping { sent_ns: 1 });
         b.recorder
             .wait_for("delivery", |seen| !seen.delivered.is_empty());
-        assert_eq!(a.transport.connection(2).unwrap().1, learned);
+        assert_eq!(a.transport.connection(MemberId(2)).unwrap().1, learned);
         assert_eq!(a.route_to(&b).query_membership().unwrap().0, b"members");
     }
 }
@@ -45,7 +45,8 @@ fn a_caller_below_the_feature_level_is_rejected() {
     b.recorder.state.lock().feature_level = FeatureLevel::LATEST;
     let attempts = |capabilities| {
         let a = member(1, capabilities);
-        let snapshot = connect_snapshot(&a.local(1, 1, 7, 1), 2, &a.route_to(&b)).map(drop);
+        let snapshot =
+            connect_snapshot(&a.local(1, 1, 7, 1), MemberId(2), &a.route_to(&b)).map(drop);
         let query = a.route_to(&b).query_membership().map(drop);
         [snapshot, query].map(Result::unwrap_err)
     };
