@@ -1,6 +1,6 @@
 //! Exchanges a user's name and password for an auth token.
 
-use super::auth;
+use super::{Kind, auth};
 use crate::etcdserverpb::AuthenticateRequest;
 use http::HeaderValue;
 use std::fmt;
@@ -41,12 +41,14 @@ impl Login {
                 token.iter_mut().for_each(|it| it.set_sensitive(true));
                 Ok(token)
             }
-            Err(status) if status.message().ends_with("authentication is not enabled") => Ok(None),
-            // etcd rejects a user who has no password with the code `Unknown`. Do not retry it.
-            Err(status) if status.message().ends_with("for no password user") => {
-                Err(Status::invalid_argument(status.message()))
-            }
-            Err(status) => Err(status),
+            Err(status) => match (Kind::of(&status), status.code()) {
+                (Kind::AuthNotEnabled, _) => Ok(None),
+                // etcd rejects a user who has no password with the code `Unknown`. Do not retry it.
+                (Kind::AuthenticationFailed, Code::Unknown) => {
+                    Err(Status::invalid_argument(status.message()))
+                }
+                _ => Err(status),
+            },
         }
     }
 }

@@ -39,7 +39,8 @@ mod watch;
 
 pub use endpoint::Endpoint;
 pub use error::{
-    ENDPOINTS_METADATA, Error, KIND_METADATA, Kind, SUSPENDED_MESSAGE, may_have_happened,
+    ENDPOINTS_METADATA, Error, KIND_METADATA, Kind, SUSPENDED_MESSAGE, is_damage,
+    is_history_replaced, may_have_happened,
 };
 pub use keys::KeyRange;
 pub use leader::Observer;
@@ -388,10 +389,7 @@ impl Client {
 
     /// Returns an error of the kind [`Kind::Compacted`], which makes the caller read again.
     fn history_replaced(&self) -> Error {
-        self.refused(Status::out_of_range(
-            "etcdserver: mvcc: required revision has been compacted; the cluster was wiped or \
-             restored, or the keyspace has moved",
-        ))
+        self.refused(Status::out_of_range(error::HISTORY_REPLACED))
     }
 
     fn options_for(&self, endpoints: Vec<String>) -> Options {

@@ -91,7 +91,7 @@ impl Order {
         }
     }
 
-    /// Returns the error that says the most: a rejection with a known cause, any other rejection,
+    /// Returns the error that says the most: a rejection of a named kind, any other rejection,
     /// or the list of unreachable members. A learner's rejection comes last.
     pub fn into_error(self) -> Error {
         let mut tried = Vec::new();
@@ -105,7 +105,7 @@ impl Order {
         rejections.retain(|error| error.kind() != Kind::Learner || tried.is_empty());
         let rank = |error: &Error| match error.kind() {
             Kind::Learner => 0,
-            Kind::Other => 1,
+            kind if kind.name().is_none() => 1,
             Kind::NoLeader => 2,
             _ => 3,
         };
@@ -141,6 +141,20 @@ mod tests {
             assert_eq!(next(&mut order, Idle), Some((member, false)));
         }
         assert_eq!(next(&mut order, Idle), None);
+    }
+
+    /// The error that is returned decides whether the request is retried.
+    #[test]
+    fn unnamed_kind_does_not_hide_a_missing_leader() {
+        let mut order = Order::new(0, 2);
+        for (member, message) in [(0, "etcdserver: no leader"), (1, "etcdserver: not leader")] {
+            let error = Error::Refused {
+                endpoint: String::new(),
+                status: Box::new(tonic::Status::unavailable(message)),
+            };
+            order.errors.push((member, error));
+        }
+        assert_eq!(order.into_error().kind(), Kind::NoLeader);
     }
 
     #[test]

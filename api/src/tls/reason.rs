@@ -102,6 +102,27 @@ impl From<Unusable> for Error {
 const UNSUPPORTED_ALGORITHM: &str = "its certificate has a signature algorithm that is not \
     supported, such as SHA-1; issue it with `-sha256`";
 
+const UNKNOWN_CA: &str = "its certificate is signed by an unknown CA; issue it from the trusted \
+    CA, or add its CA to the trusted CAs";
+const CERTIFICATE_REQUIRED: &str = "it requires a client certificate, and we sent none";
+
+/// Finds a certificate problem that this module has explained in the text of a connection error,
+/// such as [`crate::client::Error::Unreachable`], which does not keep the [`Reason`].
+///
+/// Returns [`Reason::NoCertificate`] if the server requires a certificate from us,
+/// [`Reason::UnknownAuthority`] if we do not trust its CA, and [`Reason::BadCertificate`] for any
+/// other problem with either side's certificate.
+pub fn certificate_problem(text: &str) -> Option<Reason> {
+    if text.contains(CERTIFICATE_REQUIRED) {
+        Some(Reason::NoCertificate)
+    } else if text.contains(UNKNOWN_CA) {
+        Some(Reason::UnknownAuthority)
+    } else {
+        text.contains("certificate")
+            .then_some(Reason::BadCertificate)
+    }
+}
+
 /// Converts a webpki error to a rustls error, which determines the TLS alert that is sent.
 pub(super) fn webpki_error(error: webpki::Error) -> Error {
     use CertificateError as C;
@@ -207,12 +228,7 @@ fn explain_certificate(error: &CertificateError) -> HandshakeFailure {
                 compared(*not_before, *time)
             ),
         ),
-        E::UnknownIssuer => (
-            Reason::UnknownAuthority,
-            "its certificate is signed by an unknown CA; issue it from the trusted CA, or add its \
-             CA to the trusted CAs"
-                .to_owned(),
-        ),
+        E::UnknownIssuer => (Reason::UnknownAuthority, UNKNOWN_CA.to_owned()),
         E::NotValidForName => (
             Reason::WrongName,
             "its certificate is issued for another name; reissue it with the dialed host in \
@@ -279,9 +295,7 @@ fn alert_text(alert: AlertDescription) -> String {
              trusts"
                 .to_owned()
         }
-        AlertDescription::CertificateRequired => {
-            "it requires a client certificate, and we sent none".to_owned()
-        }
+        AlertDescription::CertificateRequired => CERTIFICATE_REQUIRED.to_owned(),
         AlertDescription::CertificateRevoked => "our certificate has been revoked".to_owned(),
         AlertDescription::BadCertificate
         | AlertDescription::CertificateUnknown
@@ -403,6 +417,29 @@ mod tests {
             let failure = explain_io(&wrapped);
             assert_eq!(failure.reason, reason);
             assert!(failure.text.contains(text), "{}", failure.text);
+        }
+    }
+
+    #[test]
+    fn certificate_problem_is_found_in_a_connection_error() {
+        let alert = Error::AlertReceived;
+        let bad = Some(Reason::BadCertificate);
+        for (error, problem) in [
+            (
+                alert(AlertDescription::CertificateRequired),
+                Some(Reason::NoCertificate),
+            ),
+            (
+                CertificateError::UnknownIssuer.into(),
+                Some(Reason::UnknownAuthority),
+            ),
+            (CertificateError::Expired.into(), bad),
+            (CertificateError::NotValidForName.into(), bad),
+            (alert(AlertDescription::UnknownCA), bad),
+            (alert(AlertDescription::ProtocolVersion), None),
+        ] {
+            let text = format!("transport error: {}", explain(&error));
+            assert_eq!(certificate_problem(&text), problem, "{text}");
         }
     }
 

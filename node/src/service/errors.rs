@@ -172,6 +172,12 @@ table! {
     INVALID_TOKEN = Unauthenticated "etcdserver: invalid auth token", "Unknown, expired or void.";
 }
 
+/// etcd's error for a login as a user who has no password.
+pub(super) const NO_PASSWORD: Status = Status::fixed(
+    Code::Unknown,
+    "auth: authentication failed, password was given for no password user",
+);
+
 /// The error of a new cluster that rejects requests until auth is enabled (`--await-auth`).
 pub const AWAITS_AUTH: Status = Status::fixed(
     Code::Unavailable,
@@ -682,9 +688,29 @@ Unauthenticated etcdserver: invalid auth token
     }
 
     #[test]
+    fn clients_tell_damage_from_other_read_errors() {
+        let unreadable = |cause: quorate_storage::Error| Status::from(kv::Error::from(cause));
+        let damage = quorate_storage::Error::Corrupt {
+            path: "1.rev".to_owned(),
+            segment: 1,
+            offset: 7,
+            what: "invalid frame header",
+        };
+        let compacted = quorate_storage::Error::Moved { segment: 1 };
+        let is_damage = |cause| {
+            let status = tonic::Status::unavailable(unreadable(cause).message);
+            quorate_api::client::is_damage(&status)
+        };
+
+        assert!(is_damage(damage));
+        assert!(!is_damage(compacted));
+    }
+
+    #[test]
     fn each_typed_error_has_the_message_that_clients_recognize() {
         use quorate_api::client::Kind;
-        for (status, kind) in [
+        let holds_keys = KeyspaceError::HoldsKeys("a".into());
+        let expected = [
             (COMPACTED, Kind::Compacted),
             (INVALID_TOKEN, Kind::InvalidToken),
             (NOT_SUPPORTED_FOR_LEARNER, Kind::Learner),
@@ -701,9 +727,43 @@ Unauthenticated etcdserver: invalid auth token
             (REQUEST_TOO_LARGE, Kind::TooLarge),
             (keyspace_throttled(), Kind::TooManyRequests),
             (UNHEALTHY, Kind::Unhealthy),
-            (TIMEOUT, Kind::Other),
-        ] {
-            assert_eq!(Kind::of_message(&status.message), kind, "{status}");
+            (AUTHENTICATION_FAILED, Kind::AuthenticationFailed),
+            (AUTH_NOT_ENABLED, Kind::AuthNotEnabled),
+            (BAD_LEADER_TRANSFEREE, Kind::BadTransferee),
+            (CORRUPT, Kind::CorruptAlarm),
+            (DUPLICATE_KEY, Kind::DuplicateKey),
+            (KEY_NOT_PROVIDED, Kind::EmptyKey),
+            (FUTURE_REVISION, Kind::FutureRevision),
+            (LEARNER_NOT_READY, Kind::LearnerNotReady),
+            (LEASE_NOT_FOUND, Kind::LeaseNotFound),
+            (USER_NAME_EMPTY, Kind::LoginRequired),
+            (MEMBER_NOT_FOUND, Kind::MemberNotFound),
+            (NO_LEADER, Kind::NoLeader),
+            (NOT_ENOUGH_STARTED, Kind::NotEnoughStarted),
+            (NOT_LEADER, Kind::NotLeader),
+            (NOT_LEARNER, Kind::NotLearner),
+            (PEER_URL_EXISTS, Kind::PeerUrlExists),
+            (PERMISSION_DENIED, Kind::PermissionDenied),
+            (Status::from(&holds_keys), Kind::PrefixHasKeys),
+            (ROLE_NOT_FOUND, Kind::RoleNotFound),
+            (ROOT_ROLE_MISSING, Kind::RootMissing),
+            (ROOT_USER_MISSING, Kind::RootMissing),
+            (TOO_MANY_LEARNERS, Kind::TooManyLearners),
+            (TOO_MANY_OPS, Kind::TooManyOperations),
+            (NO_PASSWORD, Kind::AuthenticationFailed),
+            (keyspace_full(), Kind::NoSpace),
+            (TOO_MANY_REQUESTS, Kind::TooManyRequests),
+        ];
+
+        for (status, kind) in &expected {
+            assert_eq!(Kind::of_message(&status.message), *kind, "{status}");
+        }
+
+        // No other error of the table may match a kind by accident.
+        for status in TABLE {
+            if !expected.iter().any(|(listed, _)| listed == status) {
+                assert_eq!(Kind::of_message(&status.message), Kind::Other, "{status}");
+            }
         }
     }
 }

@@ -177,20 +177,24 @@ impl Switcher {
             return vec![shortage.to_string()];
         }
 
-        // etcd's members can differ. One that is down has no clients.
-        let read = async |url: &String| {
-            self.head(switch, url).await?;
-            self.etcd().rules(url).await
-        };
-        let all = join_all(self.setup.urls.iter().map(read)).await;
-        let is_unknown = all.iter().all(Result::is_err);
-
+        // etcd's members can differ, so each one that is up must show its rules.
         let own = self.own_member();
+        let check = async |url: &String| {
+            self.head(switch, url).await?;
+            Ok::<_, Fault>(match self.etcd().rules(url).await {
+                Ok(rules) => unmet(rules, &own),
+                Err(fault) => vec![fault.to_string()],
+            })
+        };
+        let all = join_all(self.setup.urls.iter().map(check)).await;
+
+        // A member that is down has no clients.
+        let are_all_down = all.iter().all(Result::is_err);
         let mut found = BTreeSet::new();
-        for rules in all {
-            match rules {
-                Ok(rules) => found.extend(unmet(rules, &own)),
-                Err(fault) => found.extend(is_unknown.then(|| fault.to_string())),
+        for checked in all {
+            match checked {
+                Ok(blockers) => found.extend(blockers),
+                Err(fault) => found.extend(are_all_down.then(|| fault.to_string())),
             }
         }
 

@@ -334,6 +334,7 @@ fn has_service(service: &str) -> bool {
 mod tests {
     use super::*;
     use prost::Message;
+    use quorate_api::client;
 
     #[test]
     fn method_table_lists_every_proto_rpc_with_its_streaming_type() {
@@ -370,5 +371,8 @@ mod tests {
         );
         assert_eq!(text("/a.B/C"), "unknown service a.B");
         assert_eq!(text("/x"), "malformed method name: \"/x\"");
+
+        let of_later_version = client::Kind::of_message(&text("/quorate.later.v1.A/B"));
+        assert_eq!(of_later_version, client::Kind::UnknownService);
     }
 }

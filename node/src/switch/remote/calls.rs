@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use quorate_api::client::{self as api, Client, Connection, Error, Kind};
 use quorate_api::etcdserverpb::alarm_request::AlarmAction;
+use quorate_api::tls::reason::certificate_problem;
 use quorate_api::{etcdserverpb as pb, mvccpb};
 use quorate_backup::restore::Destination;
 use quorate_base::env::Network as _;
@@ -37,7 +38,7 @@ fn fault(url: &str, error: &Error) -> Fault {
                 Vec::from_iter(why.split(": ").filter(|cause| *cause != "transport error"));
             causes.dedup();
             let why = causes.join(": ");
-            let remedy = if why.contains("certificate") {
+            let remedy = if certificate_problem(&why).is_some() {
                 CHECK_CONNECTION
             } else {
                 ""
@@ -50,15 +51,15 @@ fn fault(url: &str, error: &Error) -> Fault {
 
 fn rejection(url: &str, status: &Status) -> Fault {
     let message = status.message();
-    let is_denied = ["permission denied", "user name is empty"];
-    let remedy = match status.code() {
-        Code::Unimplemented => ". A switch needs etcd 3.5 or later",
-        _ if is_denied.iter().any(|text| message.contains(text)) => {
+    let remedy = match Kind::of(status) {
+        _ if status.code() == Code::Unimplemented => ". A switch needs etcd 3.5 or later",
+        Kind::PermissionDenied | Kind::LoginRequired => {
             ". Set --switch-user and --switch-password-file, for a user with the role root"
         }
-        _ if message.contains("authentication failed") => {
+        Kind::AuthenticationFailed => {
             ". Check --switch-user, and the first line of --switch-password-file, in which spaces count"
         }
+        // Any other error with this prefix shows that the connection to etcd works.
         _ if message.starts_with("etcdserver:") => "",
         _ => CHECK_CONNECTION,
     };
@@ -331,7 +332,7 @@ impl Etcd for Remote {
     }
 
     async fn check_login(&self, auth: &Auth) -> Result<(), Fault> {
-        self.settings.check_login(auth).await
+        self.settings.check_login(auth, self.own_rules).await
     }
 
     fn disconnect(&self) {

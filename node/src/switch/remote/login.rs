@@ -1,7 +1,7 @@
 //! The user as which a switch calls etcd.
 
 use super::SwitchFrom;
-use crate::switch::Fault;
+use crate::switch::{Fault, Rules};
 use quorate_api::tls::client::Pem;
 use quorate_api::tls::{Certificate, files};
 use quorate_base::env::threads::offload;
@@ -38,7 +38,8 @@ impl SwitchFrom {
         Ok(own.and_then(|it| it.common_name))
     }
 
-    pub(super) async fn check_login(&self, auth: &Auth) -> Result<(), Fault> {
+    /// Checks that the members can log in as root to an etcd with these users and rules.
+    pub(super) async fn check_login(&self, auth: &Auth, rules: Rules) -> Result<(), Fault> {
         if !auth.status.enabled {
             return Ok(());
         }
@@ -50,7 +51,10 @@ impl SwitchFrom {
                 let matches = move || bcrypt::verify(password, &hash?).ok();
                 offload(matches).await.flatten() == Some(true)
             }
-            None => self.common_name()?.as_deref().and_then(root).is_some(),
+            None if rules.certificates_are_users => {
+                self.common_name()?.as_deref().and_then(root).is_some()
+            }
+            None => false,
         };
 
         is_root.then_some(()).ok_or_else(|| {

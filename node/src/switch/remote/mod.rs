@@ -175,7 +175,7 @@ struct Remote {
     /// Holds a snapshot while it is read.
     data_dir: PathBuf,
     own_tls: Option<Arc<quorate_member::tls::Port>>,
-    own_txn_ops: usize,
+    own_rules: Rules,
     clients: Mutex<BTreeMap<String, Client>>,
 }
 
@@ -185,7 +185,6 @@ pub(crate) struct Prepared {
     bootstrap: Option<Bootstrap>,
     /// Makes the segment nonces of the imported data unique.
     identity: u64,
-    rules: Rules,
     shares_urls: bool,
     part_bytes: usize,
 }
@@ -209,7 +208,6 @@ impl Prepared {
             ..Rules::of(config)
         };
         Ok(Some(Self {
-            rules,
             shares_urls,
             bootstrap: settings.prepare(config, rng).map_err(rejected)?,
             identity: rng.next_u64(),
@@ -218,7 +216,7 @@ impl Prepared {
                 settings,
                 data_dir: config.data_dir.clone(),
                 own_tls: tls.client.clone(),
-                own_txn_ops: rules.txn_ops,
+                own_rules: rules,
                 clients: Mutex::default(),
             },
         }))
@@ -232,9 +230,9 @@ impl Prepared {
     ) -> Arc<Switcher> {
         let switcher = Switcher::new(Setup {
             urls: self.remote.settings.urls.clone(),
+            rules: self.remote.own_rules,
             etcd: Box::new(self.remote),
             handle: handle.clone(),
-            rules: self.rules,
             shares_urls: self.shares_urls,
             clock: Arc::clone(clock),
             seed: Destination::new(disk, RESTORE_DIR, self.identity),

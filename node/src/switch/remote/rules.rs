@@ -6,11 +6,12 @@ use super::{CALL_TIMEOUT, Remote, metrics};
 use crate::switch::{Etcd as _, Fault, Rules};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
-use quorate_api::client::{self as api, Connection};
+use quorate_api::client::{self as api, Connection, Kind};
 use quorate_api::etcdserverpb as pb;
 use quorate_api::etcdserverpb::kv_client::KvClient;
 use quorate_api::tls::Material;
 use std::future::poll_fn;
+use tokio::time::error::Elapsed;
 use tonic::client::GrpcService as _;
 use tonic::{Code, Response, Status};
 
@@ -26,12 +27,7 @@ impl Remote {
         let request_bytes = self.call(url, CALL_TIMEOUT, request_bytes).await?;
         let txn_ops = self.txn_ops(url).await?;
 
-        let anonymous = Material {
-            skip_verify: true,
-            ..Material::default()
-        };
-        let requires_certificates = self.settings.identity.is_some()
-            && metrics::get(url, "/version", &anonymous).await.is_err();
+        let requires_certificates = self.requires_certificates(url).await?;
 
         let (has_auth, _) = self.auth_status(url).await?;
         let certificates_are_users = match self.settings.common_name()? {
@@ -49,11 +45,33 @@ impl Remote {
         })
     }
 
+    /// Compares a request without a certificate with the same request with ours.
+    async fn requires_certificates(&self, url: &str) -> Result<bool, Fault> {
+        if self.settings.identity.is_none() {
+            return Ok(false);
+        }
+        let failed = |why| Fault::Other(format!("cannot read {url}/version: {why}"));
+
+        let anonymous = Material {
+            skip_verify: true,
+            ..Material::default()
+        };
+        match metrics::get(url, "/version", &anonymous).await {
+            Ok(_) => return Ok(false),
+            Err(why) if why.is::<Elapsed>() => return Err(failed(why)),
+            Err(_) => {}
+        }
+
+        // If this fails too, the certificate was not the cause.
+        let identified = metrics::get(url, "/version", &self.settings.material()?).await;
+        identified.map(|_| true).map_err(failed)
+    }
+
     async fn txn_ops(&self, url: &str) -> Result<usize, Fault> {
         let mut accepted = 0;
         let mut rejected = TXN_OPS_MAX + 1;
         // Both stores normally have the same limit.
-        let mut guesses = [self.own_txn_ops, self.own_txn_ops + 1].into_iter();
+        let mut guesses = [self.own_rules.txn_ops, self.own_rules.txn_ops + 1].into_iter();
         while accepted + 1 < rejected {
             let guess = guesses.find(|ops| (accepted + 1..rejected).contains(ops));
             let ops = guess.unwrap_or(accepted.midpoint(rejected));
@@ -77,9 +95,7 @@ impl Remote {
             match KvClient::new(channel).range(request).await {
                 Ok(_) => Ok(Response::new(true)),
                 Err(status) if status.code() == Code::PermissionDenied => Ok(Response::new(true)),
-                Err(status) if status.message().ends_with("user name is empty") => {
-                    Ok(Response::new(false))
-                }
+                Err(status) if Kind::of(&status) == Kind::LoginRequired => Ok(Response::new(false)),
                 Err(status) => Err(status),
             }
         };
@@ -98,9 +114,9 @@ async fn allows_ops(to: Connection, ops: usize) -> Result<Response<bool>, Status
     };
     match api::kv(to).txn(request).await {
         Ok(_) => Ok(Response::new(true)),
-        Err(status) => match status.message() {
-            "etcdserver: key is not provided" => Ok(Response::new(true)),
-            "etcdserver: too many operations in txn request" => Ok(Response::new(false)),
+        Err(status) => match Kind::of(&status) {
+            Kind::EmptyKey => Ok(Response::new(true)),
+            Kind::TooManyOperations => Ok(Response::new(false)),
             _ => Err(status),
         },
     }
