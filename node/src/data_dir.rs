@@ -29,7 +29,7 @@ const OWN_ENTRIES: [&str; 11] = [
     "lost+found",
 ];
 const NO_HARD_LINKS: &str = "is on a file system without hard links, which snapshots and backups \
-    need. Use a volume with ext4, XFS, Btrfs or ZFS";
+    need. Use a volume with ext4 or XFS";
 
 /// Opens the data directory. A new member needs a file system with hard links, but existing data
 /// opens without them.

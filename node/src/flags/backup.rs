@@ -16,9 +16,7 @@ const RETENTION_MS_MIN: u64 = 3_600_000;
 pub(super) fn settings(raw: &Raw) -> Result<Option<Backup>, UsageError> {
     let text = |flag| Some(raw.text(flag).to_owned()).filter(|text| !text.is_empty());
     let Some(url) = text("backup-url") else {
-        let mut others = flags()
-            .iter()
-            .filter(|flag| flag.name.starts_with("backup-"));
+        let mut others = flags().filter(|flag| flag.name.starts_with("backup-"));
         return match others.find(|flag| raw.text(flag.name) != flag.default) {
             Some(flag) => Err(UsageError::invalid(format!(
                 "--{} has no effect without --backup-url; set both or neither",

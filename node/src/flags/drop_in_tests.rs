@@ -21,9 +21,7 @@ fn from_file(yaml: &str, env: &[(&str, &str)]) -> Result<Request, String> {
 
 #[test]
 fn empty_environment_variable_counts_as_unset() {
-    let names = super::table::flags()
-        .iter()
-        .map(|it| it.name.to_uppercase().replace('-', "_"));
+    let names = super::table::flags().map(|it| it.name.to_uppercase().replace('-', "_"));
     let names = Vec::from_iter(names.map(|name| format!("ETCD_{name}")));
     let env = Vec::from_iter(names.iter().map(|name| (name.as_str(), "")));
     let (config, warnings) = started("--name=m", &env);

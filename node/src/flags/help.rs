@@ -1,7 +1,7 @@
 //! Generates the `--help` text from the flag table.
 
 use super::CalledAs;
-use super::table::{Flag, Mark, flags};
+use super::table::{Flag, GROUPS, Mark, flags};
 use std::fmt::Write;
 
 pub(super) fn text(called_as: CalledAs) -> String {
@@ -20,16 +20,24 @@ pub(super) fn text(called_as: CalledAs) -> String {
          {program} --name a --data-dir /var/lib/a \\\n    \
          --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://a:2379 \\\n    \
          --listen-peer-urls http://0.0.0.0:2380 --initial-advertise-peer-urls http://a:2380 \\\n    \
-         --initial-cluster a=http://a:2380,b=http://b:2380,c=http://c:2380\n\nFlags:\n"
+         --initial-cluster a=http://a:2380,b=http://b:2380,c=http://c:2380\n"
     );
-    for flag in flags().iter().filter(|flag| flag.mark == Mark::Served) {
-        line(&mut text, flag);
+
+    for (heading, group) in GROUPS {
+        let served = Vec::from_iter(group.iter().filter(|flag| flag.mark == Mark::Served));
+        if !served.is_empty() {
+            let _ = writeln!(text, "\n{heading}:");
+        }
+        for flag in served {
+            line(&mut text, flag);
+        }
     }
+
     let accepted: Vec<&str> = names(Mark::Accepted);
     let refused: Vec<&str> = [names(Mark::Removed), names(Mark::NotServed)].concat();
     let _ = write!(
         text,
-        "  --version                        print versions and exit\n\
+        "\nOther:\n  --version                        print versions and exit\n\
          \nAccepted without effect: {}.\n\nKnown to etcd, refused by this version unless left at the \
          default: {}.\n",
         accepted.join(", "),
@@ -48,7 +56,6 @@ fn line(text: &mut String, flag: &Flag) {
 
 fn names(mark: Mark) -> Vec<&'static str> {
     flags()
-        .iter()
         .filter(|flag| flag.mark == mark)
         .map(|flag| flag.name)
         .collect()

@@ -214,7 +214,6 @@ pub(super) fn nearest(name: &str) -> Option<&'static str> {
         return None;
     }
     flags()
-        .iter()
         .map(|flag| (strsim::damerau_levenshtein(flag.name, name), flag.name))
         .min()
         .filter(|(distance, _)| *distance <= 2 + name.len() / 4)

@@ -50,8 +50,8 @@ const fn flag(
 }
 
 /// Every flag that is known, in the order of `--help`.
-pub fn flags() -> &'static [Flag] {
-    FLAGS
+pub fn flags() -> impl Iterator<Item = &'static Flag> {
+    GROUPS.into_iter().flat_map(|(_, flags)| flags)
 }
 
 /// Finds a flag. Releases of etcd up to 3.6 spell some names with the prefix `experimental-`.
@@ -61,21 +61,31 @@ pub fn lookup(name: &str) -> Option<&'static Flag> {
         "node-id" => "id",
         name => name,
     };
-    FLAGS.iter().find(|flag| flag.name == name)
+    flags().find(|flag| flag.name == name)
 }
 
+/// The sections of `--help`. It leaves out those whose flags have no effect.
+pub const GROUPS: [(&str, &[Flag]); 16] = [
+    ("Member", MEMBER),
+    ("Cluster", CLUSTER),
+    ("Storage", STORAGE),
+    ("Continuous backup", BACKUP),
+    ("TLS for clients", CLIENT_TLS),
+    ("TLS between members", PEER_TLS),
+    ("TLS for all ports", OTHER_TLS),
+    ("Authentication", AUTH),
+    ("HTTP and the console", HTTP),
+    ("Timing and limits", LIMITS),
+    ("Logs, metrics and traces", LOGS),
+    ("Live switch from etcd", SWITCH),
+    ("Admin service, for the operator", ADMIN),
+    ("Short form, for local experiments", SHORT_FORM),
+    ("Internals of etcd", ETCD_INTERNALS),
+    ("Discovery", DISCOVERY),
+];
+
 #[rustfmt::skip]
-const FLAGS: &[Flag] = &[
-    // The short form of the command line, for local experiments.
-    flag("id", "", Text, Served, "short form: name of this node, such as node1 (alias: --node-id)"),
-    flag("port", "", Number, Served, "short form: client port; the peer port is 1000 higher"),
-    flag("peers", "", Text, Served,
-        "short form: host:port of the other nodes, comma-separated; or their numbers, if they run \
-         on this machine with consecutive ports"),
-    flag("host", "", Text, Served,
-        "short form: host name that the other nodes use for this node (default: derived from \
-         --peers)"),
-    // The member's name, storage, addresses and mode of operation.
+const MEMBER: &[Flag] = &[
     flag("name", "default", Text, Served, "name of this member"),
     flag("data-dir", "", Text, Served, "path to the data directory (default: ${name}.etcd)"),
     flag("wal-dir", "", Text, Served, "separate directory for the write-ahead log"),
@@ -92,82 +102,17 @@ const FLAGS: &[Flag] = &[
     flag("listen-metrics-urls", "", Text, Served,
         "URLs that serve only health and metrics; https uses the client port's TLS settings"),
     flag("socket-reuse-port", "false", Bool, Served, "let other processes listen on the same ports"),
-    flag("listen-admin", "", Text, Served, "host:port of the admin service (default: disabled)"),
-    flag("managed", "false", Bool, Served,
-        "wait for a Bootstrap or Join call to the admin service"),
-    flag("await-auth", "false", Bool, Served,
-        "in a new cluster, reject client requests until auth is enabled through the admin service"),
-    flag("epoch", "0", Number, Served,
-        "cluster epoch; a member with data from an earlier epoch is fenced; 0 accepts any epoch"),
-    flag("force-new-cluster", "false", Bool, Served,
-        "recover from quorum loss as a one-member cluster with this data; set for one start only"),
     flag("config-file", "", Text, Served,
-        "YAML or JSON file of flags; if set, all other flags and environment variables are \
-         ignored"),
+        "YAML or JSON file whose keys are these flags without the leading dashes; if set, all other \
+         flags and environment variables are ignored"),
     flag("settings-file", "", Text, Served,
         "file of name=value lines that override flags and are reloaded on change (log-level, \
          quota-backend-bytes, auto-compaction-mode, auto-compaction-retention, client-plaintext, \
          await-auth, console)"),
-    flag("console", "on", Text, Served, "web console at /console/: off, read-only or on"),
-    flag("host-whitelist", "", Text, Served,
-        "Host headers accepted over plain HTTP, in addition to the advertised hosts; * accepts any \
-         (default: only browsers are restricted)"),
-    flag("cors", "", Text, Served,
-        "comma-separated origins allowed to make cross-origin requests; * allows all (default: \
-         none)"),
-    // TLS on the client port.
-    flag("cert-file", "", Text, Served,
-        "PEM certificate for the client port; requires https:// listen URLs"),
-    flag("key-file", "", Text, Served, "private key for --cert-file"),
-    flag("trusted-ca-file", "", Text, Served,
-        "CA that verifies client certificates; if set, clients must present one"),
-    flag("client-cert-auth", "false", Bool, Served,
-        "require a client certificate from --trusted-ca-file, and use its common name as the user"),
-    flag("client-cert-optional", "false", Bool, Served,
-        "like --client-cert-auth, but also accept clients without a certificate"),
-    flag("client-crl-file", "", Text, Served, "certificate revocation list for clients"),
-    flag("client-cert-allowed-hostname", "", Text, Served,
-        "accept only client certificates that are issued for one of these host names"),
-    flag("client-plaintext", "false", Bool, Served,
-        "also accept clients without TLS or a certificate on the same port, while they migrate to \
-         TLS"),
-    // TLS between members, always mutual.
-    flag("peer-cert-file", "", Text, Served,
-        "PEM certificate for the peer port; requires https:// peer URLs"),
-    flag("peer-key-file", "", Text, Served, "private key for --peer-cert-file"),
-    flag("peer-trusted-ca-file", "", Text, Served, "CA that verifies peer certificates"),
-    flag("peer-client-cert-auth", "false", Bool, Served,
-        "require peer certificates; always enabled with --peer-trusted-ca-file"),
-    flag("peer-crl-file", "", Text, Served, "certificate revocation list for peers"),
-    flag("peer-client-cert-file", "", Text, Served,
-        "certificate for outgoing peer connections; set it on all members or none"),
-    flag("peer-client-key-file", "", Text, Served, "private key for --peer-client-cert-file"),
-    flag("peer-cert-allowed-cn", "", Text, Served,
-        "required common name of peer certificates; set it if clients use the same CA"),
-    flag("peer-cert-allowed-hostname", "", Text, Served,
-        "accept only peer certificates that are issued for one of these host names"),
-    // TLS of the admin service, always mutual.
-    flag("admin-cert-file", "", Text, Served,
-        "PEM certificate for the admin port; required if --listen-admin is used with peer TLS"),
-    flag("admin-key-file", "", Text, Served, "private key for --admin-cert-file"),
-    flag("admin-trusted-ca-file", "", Text, Served,
-        "CA that verifies the certificates of admin clients"),
-    flag("admin-cert-allowed-cn", "", Text, Served,
-        "required common name of admin clients; must be set if other clients use the same CA"),
-    // TLS with self-signed certificates.
-    flag("auto-tls", "false", Bool, Served,
-        "without --cert-file, serve clients with a self-signed certificate, generated at every \
-         start"),
-    flag("peer-auto-tls", "false", Bool, Served,
-        "like --auto-tls, for the peer port; peers are not authenticated"),
-    flag("self-signed-cert-validity", "1", Number, Served,
-        "validity of self-signed certificates, in years"),
-    // TLS options that apply to all ports.
-    flag("tls-min-version", "TLS1.2", Text, Served, "minimum TLS version: TLS1.2 or TLS1.3"),
-    flag("tls-max-version", "", Text, Served, "maximum TLS version: TLS1.2 or TLS1.3"),
-    flag("cipher-suites", "", Text, Served,
-        "comma-separated TLS 1.2 cipher suites (default: all secure suites)"),
-    // Cluster bootstrap and membership.
+];
+
+#[rustfmt::skip]
+const CLUSTER: &[Flag] = &[
     flag("initial-cluster", "", Text, Served,
         "initial members, as comma-separated name=peer-url pairs"),
     flag("initial-cluster-state", "new", Text, Served,
@@ -177,6 +122,38 @@ const FLAGS: &[Flag] = &[
     flag("discovery-srv", "", Text, Served,
         "domain whose SRV records list the initial members; replaces --initial-cluster"),
     flag("discovery-srv-name", "", Text, Served, "suffix of the SRV service name"),
+    flag("strict-reconfig-check", "true", Bool, Served,
+        "reject membership changes that could cause quorum loss"),
+    flag("max-learners", "1", Number, Served, "maximum number of learners"),
+    flag("force-new-cluster", "false", Bool, Served,
+        "recover from quorum loss as a one-member cluster with this data; set for one start only"),
+    flag("rollback-window", "24h0m0s", Text, Served,
+        "delay between upgrading the last member and raising the feature level, which prevents \
+         rollback"),
+    flag("max-feature-level", "", Number, Served,
+        "keep the cluster at or below this feature level, so that it can be rolled back"),
+    flag("feature-gates", "", Text, Served,
+        "etcd feature gates, as Name=true,…; InitialCorruptCheck and CompactHashCheck have an \
+         effect"),
+];
+
+#[rustfmt::skip]
+const STORAGE: &[Flag] = &[
+    flag("quota-backend-bytes", "0", Number, Served,
+        "storage quota, such as 8Gi; 0 means 2 GiB, and a negative value disables the quota"),
+    flag("quota-alarm", "", Bool, Served,
+        "when the quota is exceeded, reject writes until `alarm disarm` (default: true, unless \
+         --managed)"),
+    flag("auto-compaction-mode", "periodic", Text, Served,
+        "unit of the retention: periodic (time) or revision"),
+    flag("auto-compaction-retention", "0", Text, Served,
+        "history to keep: 30m, 24 (hours), or a number of revisions; 0 disables auto-compaction"),
+    flag("history-authors", "true", Bool, Served,
+        "record the author of each write through this member: user or certificate name, and \
+         address"),
+    flag("snapshot-format", "", Text, Served,
+        "the format that `etcdctl snapshot save` receives: etcd or quorate (default: etcd if the \
+         binary is named etcd)"),
     flag("initial-corrupt-check", "false", Bool, Served,
         "compare state with the other members at startup, which is always done"),
     flag("corrupt-check-time", "0s", Text, Served,
@@ -185,27 +162,10 @@ const FLAGS: &[Flag] = &[
         "run a corruption check at least every --compact-hash-check-time"),
     flag("compact-hash-check-time", "1m0s", Text, Served,
         "interval for --compact-hash-check-enabled"),
-    flag("strict-reconfig-check", "true", Bool, Served,
-        "reject membership changes that could cause quorum loss"),
-    flag("max-learners", "1", Number, Served, "maximum number of learners"),
-    flag("rollback-window", "24h0m0s", Text, Served,
-        "delay between upgrading the last member and raising the feature level, which prevents \
-         rollback"),
-    flag("max-feature-level", "", Number, Served,
-        "keep the cluster at or below this feature level, so that it can be rolled back"),
-    flag("history-authors", "true", Bool, Served,
-        "record the author of each write through this member: user or certificate name, and \
-         address"),
-    // The live switch from etcd.
-    flag("switch-from", "", Text, Served,
-        "client URLs of all members of the etcd to mirror, nearest first; clients pass through to \
-         it until `quorate switch finish`"),
-    flag("switch-cacert", "", Text, Served, "CA with which etcd's clients verify it"),
-    flag("switch-cert", "", Text, Served, "client certificate for --switch-from"),
-    flag("switch-key", "", Text, Served, "private key for --switch-cert"),
-    flag("switch-user", "", Text, Served, "etcd user with the role root, if etcd has auth enabled"),
-    flag("switch-password-file", "", Text, Served, "file with the password of --switch-user"),
-    // Continuous backup.
+];
+
+#[rustfmt::skip]
+const BACKUP: &[Flag] = &[
     flag("backup-url", "", Text, Served,
         "archive for continuous backup: s3://, gs://, az://, or file:// on a volume that all \
          members share"),
@@ -223,7 +183,86 @@ const FLAGS: &[Flag] = &[
     flag("backup-interval", "5s", Text, Served, "time between uploads, 1s to 1h"),
     flag("backup-retention", "7d", Text, Served,
         "how far back the archive reaches, at least 1h; 0 deletes nothing"),
-    // Timing and limits.
+];
+
+#[rustfmt::skip]
+const CLIENT_TLS: &[Flag] = &[
+    flag("cert-file", "", Text, Served,
+        "PEM certificate for the client port; requires https:// listen URLs"),
+    flag("key-file", "", Text, Served, "private key for --cert-file"),
+    flag("trusted-ca-file", "", Text, Served,
+        "CA that verifies client certificates; if set, clients must present one"),
+    flag("client-cert-auth", "false", Bool, Served,
+        "require a client certificate from --trusted-ca-file, and use its common name as the user"),
+    flag("client-cert-optional", "false", Bool, Served,
+        "like --client-cert-auth, but also accept clients without a certificate"),
+    flag("client-crl-file", "", Text, Served, "certificate revocation list for clients"),
+    flag("client-cert-allowed-hostname", "", Text, Served,
+        "accept only client certificates that are issued for one of these host names"),
+    flag("client-plaintext", "false", Bool, Served,
+        "also accept clients without TLS or a certificate on the same port, while they migrate to \
+         TLS"),
+];
+
+#[rustfmt::skip]
+const PEER_TLS: &[Flag] = &[
+    flag("peer-cert-file", "", Text, Served,
+        "PEM certificate for the peer port; requires https:// peer URLs"),
+    flag("peer-key-file", "", Text, Served, "private key for --peer-cert-file"),
+    flag("peer-trusted-ca-file", "", Text, Served, "CA that verifies peer certificates"),
+    flag("peer-client-cert-auth", "false", Bool, Served,
+        "require peer certificates; always enabled with --peer-trusted-ca-file"),
+    flag("peer-crl-file", "", Text, Served, "certificate revocation list for peers"),
+    flag("peer-client-cert-file", "", Text, Served,
+        "certificate for outgoing peer connections; set it on all members or none"),
+    flag("peer-client-key-file", "", Text, Served, "private key for --peer-client-cert-file"),
+    flag("peer-cert-allowed-cn", "", Text, Served,
+        "required common name of peer certificates; set it if clients use the same CA"),
+    flag("peer-cert-allowed-hostname", "", Text, Served,
+        "accept only peer certificates that are issued for one of these host names"),
+];
+
+#[rustfmt::skip]
+const OTHER_TLS: &[Flag] = &[
+    flag("tls-min-version", "TLS1.2", Text, Served, "minimum TLS version: TLS1.2 or TLS1.3"),
+    flag("tls-max-version", "", Text, Served, "maximum TLS version: TLS1.2 or TLS1.3"),
+    flag("cipher-suites", "", Text, Served,
+        "comma-separated TLS 1.2 cipher suites (default: all secure suites)"),
+    flag("auto-tls", "false", Bool, Served,
+        "without --cert-file, serve clients with a self-signed certificate, generated at every \
+         start"),
+    flag("peer-auto-tls", "false", Bool, Served,
+        "like --auto-tls, for the peer port; peers are not authenticated"),
+    flag("self-signed-cert-validity", "1", Number, Served,
+        "validity of self-signed certificates, in years"),
+];
+
+#[rustfmt::skip]
+const AUTH: &[Flag] = &[
+    flag("auth-token", "simple", Text, Served,
+        "token type: simple, jwt,sign-method=ES256,priv-key=FILE[,pub-key=FILE][,ttl=5m], or empty \
+         to disable tokens"),
+    flag("auth-token-ttl", "300", Number, Served,
+        "seconds after which an unused simple token expires"),
+    flag("bcrypt-cost", "10", Number, Served, "bcrypt cost for password hashes, 4 to 31"),
+    flag("await-auth", "false", Bool, Served,
+        "in a new cluster, reject client requests until auth is enabled through the admin service"),
+];
+
+#[rustfmt::skip]
+const HTTP: &[Flag] = &[
+    flag("console", "on", Text, Served, "web console at /console/: off, read-only or on"),
+    flag("enable-grpc-gateway", "true", Bool, Served, "serve the API as JSON under /v3/"),
+    flag("host-whitelist", "", Text, Served,
+        "Host headers accepted over plain HTTP, in addition to the advertised hosts; * accepts any \
+         (default: only browsers are restricted)"),
+    flag("cors", "", Text, Served,
+        "comma-separated origins allowed to make cross-origin requests; * allows all (default: \
+         none)"),
+];
+
+#[rustfmt::skip]
+const LIMITS: &[Flag] = &[
     flag("heartbeat-interval", "100", Number, Served,
         "interval between the leader's heartbeats, in milliseconds"),
     flag("election-timeout", "1000", Number, Served, "election timeout, in milliseconds"),
@@ -231,8 +270,6 @@ const FLAGS: &[Flag] = &[
         "the log is trimmed continuously; see --snapshot-catchup-entries"),
     flag("snapshot-catchup-entries", "5000", Number, Served,
         "number of log entries to keep for slow followers"),
-    flag("quota-backend-bytes", "0", Number, Served,
-        "storage quota, such as 8Gi; 0 means 2 GiB, and a negative value disables the quota"),
     flag("memory-limit", "", Text, Served,
         "memory from which all budgets are derived, such as 2Gi; at least 128Mi (default: the \
          cgroup's limit, or the machine's memory)"),
@@ -241,16 +278,6 @@ const FLAGS: &[Flag] = &[
          forever"),
     flag("redirect-clients", "true", Bool, Served,
         "make clients use another member while this one is starting, behind or cut off"),
-    flag("snapshot-format", "", Text, Served,
-        "the format that `etcdctl snapshot save` receives: etcd or quorate (default: etcd if the \
-         binary is named etcd)"),
-    flag("quota-alarm", "", Bool, Served,
-        "when the quota is exceeded, reject writes until `alarm disarm` (default: true, unless \
-         --managed)"),
-    flag("auto-compaction-mode", "periodic", Text, Served,
-        "unit of the retention: periodic (time) or revision"),
-    flag("auto-compaction-retention", "0", Text, Served,
-        "history to keep: 30m, 24 (hours), or a number of revisions; 0 disables auto-compaction"),
     flag("max-request-bytes", "1572864", Number, Served, "maximum size of a request, in bytes"),
     flag("max-txn-ops", "128", Number, Served, "maximum number of operations in a transaction"),
     flag("max-concurrent-streams", "4294967295", Number, Served,
@@ -259,7 +286,14 @@ const FLAGS: &[Flag] = &[
         "interval between keepalive pings to clients; 0s disables them"),
     flag("grpc-keepalive-timeout", "20s", Text, Served,
         "time to wait for a ping response before closing the connection"),
-    // Logs and traces.
+    flag("watch-progress-notify-interval", "10m0s", Text, Served,
+        "interval between progress notifications to idle watchers that request them"),
+];
+
+#[rustfmt::skip]
+const LOGS: &[Flag] = &[
+    flag("metrics", "basic", Text, Served,
+        "basic, or extensive to add the latency of each gRPC method"),
     flag("log-level", "info", Text, Served, "debug, info, warn or error"),
     flag("log-format", "", Text, Served,
         "json or console (default: json when run as etcd, otherwise console)"),
@@ -285,7 +319,50 @@ const FLAGS: &[Flag] = &[
     flag("distributed-tracing-sampling-rate", "0", Number, Served,
         "calls to sample per million, in addition to those that the client samples"),
     flag("logger", "zap", Text, Accepted, "etcd supports only zap"),
-    // Flags that tune etcd internals which Quorate does not have.
+];
+
+#[rustfmt::skip]
+const SWITCH: &[Flag] = &[
+    flag("switch-from", "", Text, Served,
+        "client URLs of all members of the etcd to mirror, nearest first; clients pass through to \
+         it until `quorate switch finish`"),
+    flag("switch-cacert", "", Text, Served, "CA with which etcd's clients verify it"),
+    flag("switch-cert", "", Text, Served, "client certificate for --switch-from"),
+    flag("switch-key", "", Text, Served, "private key for --switch-cert"),
+    flag("switch-user", "", Text, Served, "etcd user with the role root, if etcd has auth enabled"),
+    flag("switch-password-file", "", Text, Served, "file with the password of --switch-user"),
+];
+
+#[rustfmt::skip]
+const ADMIN: &[Flag] = &[
+    flag("listen-admin", "", Text, Served, "host:port of the admin service (default: disabled)"),
+    flag("managed", "false", Bool, Served,
+        "wait for a Bootstrap or Join call to the admin service"),
+    flag("epoch", "0", Number, Served,
+        "cluster epoch; a member with data from an earlier epoch is fenced; 0 accepts any epoch"),
+    flag("admin-cert-file", "", Text, Served,
+        "PEM certificate for the admin port; required if --listen-admin is used with peer TLS"),
+    flag("admin-key-file", "", Text, Served, "private key for --admin-cert-file"),
+    flag("admin-trusted-ca-file", "", Text, Served,
+        "CA that verifies the certificates of admin clients"),
+    flag("admin-cert-allowed-cn", "", Text, Served,
+        "required common name of admin clients; must be set if other clients use the same CA"),
+];
+
+#[rustfmt::skip]
+const SHORT_FORM: &[Flag] = &[
+    flag("id", "", Text, Served, "short form: name of this node, such as node1 (alias: --node-id)"),
+    flag("port", "", Number, Served, "short form: client port; the peer port is 1000 higher"),
+    flag("peers", "", Text, Served,
+        "short form: host:port of the other nodes, comma-separated; or their numbers, if they run \
+         on this machine with consecutive ports"),
+    flag("host", "", Text, Served,
+        "short form: host name that the other nodes use for this node (default: derived from \
+         --peers)"),
+];
+
+#[rustfmt::skip]
+const ETCD_INTERNALS: &[Flag] = &[
     flag("pre-vote", "true", Bool, Accepted, "always on"),
     flag("initial-election-tick-advance", "true", Bool, Accepted, ""),
     flag("max-snapshots", "5", Number, Accepted, ""),
@@ -306,20 +383,6 @@ const FLAGS: &[Flag] = &[
     flag("enable-pprof", "false", Bool, Accepted, ""),
     flag("v2-deprecation", "", Text, Accepted, ""),
     flag("downgrade-check-time", "5s", Text, Accepted, ""),
-    flag("watch-progress-notify-interval", "10m0s", Text, Served,
-        "interval between progress notifications to idle watchers that request them"),
-    flag("bcrypt-cost", "10", Number, Served, "bcrypt cost for password hashes, 4 to 31"),
-    flag("feature-gates", "", Text, Served,
-        "etcd feature gates, as Name=true,…; InitialCorruptCheck and CompactHashCheck have an \
-         effect"),
-    flag("auth-token", "simple", Text, Served,
-        "token type: simple, jwt,sign-method=ES256,priv-key=FILE[,pub-key=FILE][,ttl=5m], or empty \
-         to disable tokens"),
-    flag("auth-token-ttl", "300", Number, Served,
-        "seconds after which an unused simple token expires"),
-    flag("enable-grpc-gateway", "true", Bool, Served, "serve the API as JSON under /v3/"),
-    flag("metrics", "basic", Text, Served,
-        "basic, or extensive to add the latency of each gRPC method"),
     flag("client-cert-file", "", Text, Accepted,
         "the gateway runs in process and needs no client certificate"),
     flag("client-key-file", "", Text, Accepted, ""),
@@ -354,7 +417,11 @@ const FLAGS: &[Flag] = &[
     flag("wait-cluster-ready-timeout", "5s", Text, Accepted, ""),
     flag("next-cluster-version-compatible", "false", Bool, Accepted, ""),
     flag("set-member-localaddr", "false", Bool, Accepted, ""),
-    // Ignoring these flags would start a one-member cluster instead of joining an existing one.
+];
+
+/// Ignoring these flags would start a one-member cluster instead of joining an existing one.
+#[rustfmt::skip]
+const DISCOVERY: &[Flag] = &[
     flag("proxy", "off", Text, Removed, ""),
     flag("discovery", "", Text, Removed, ""),
     flag("discovery-endpoints", "", Text, NotServed, ""),

@@ -39,7 +39,7 @@ pub(super) fn adjust(raw: &mut Raw) {
     {
         replace(raw, "bcrypt-cost", "");
     }
-    for flag in flags().iter().filter(|flag| flag.kind == Kind::Text) {
+    for flag in flags().filter(|flag| flag.kind == Kind::Text) {
         let is_etcds_duration = flag.default.ends_with('s')
             && !["rollback-window", "disk-timeout"].contains(&flag.name);
         if is_etcds_duration && is_negative_duration(raw.text(flag.name)) {
