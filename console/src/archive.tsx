@@ -71,7 +71,7 @@ const quoted = (word: string) =>
 /** Without --at it restores the end, so the text does not change while it is being selected. */
 function restoreCommand({ url = "", timeline = "", encrypted }: Archive): string {
   return [
-    `quorate snapshot restore ${quoted(url)}`,
+    `quorate backup restore ${quoted(url)}`,
     `--timeline ${quoted(timeline)}`,
     !url.startsWith("file:") && "--backup-credentials CREDENTIALS",
     encrypted && "--backup-key-file KEYS",

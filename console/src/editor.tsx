@@ -105,7 +105,6 @@ export function Editor(props: { stored?: Stored; prefix?: Bytes; close(): void }
           key={replaced}
           readOnly={isSaving}
           rows={conflict ? 6 : 14}
-          wrap="off"
           spellcheck={false}
           value={draft.text}
           onInput={(event) => setDraft({ ...draft, text: event.currentTarget.value })}

@@ -95,49 +95,30 @@ export async function takePictures(browser) {
   const { members } = await up(2379, { backup });
   const [store] = members;
   await fill(store);
-  for (const [look, suffix] of [
-    [["dark", 1400], ""],
-    [["light", 400], "-phone"],
+  const reader = await Reader.at(browser, store.origin, ["dark", 1400], {
+    viewport: { width: 1400, height: 900 },
+  });
+  const take = async (name, text) => {
+    await reader.see(text);
+    await reader.miss("Loading…");
+    await reader.page.mouse.move(0, 0);
+    await reader.page.screenshot({ path: picture(name) });
+  };
+  await reader.open("keys?folder=shop/config/");
+  await reader.logIn("root");
+  await reader.see("workers/");
+  await reader.open(linkTo(CONFIG));
+  await reader.click("Diff");
+  await reader.role("group", "Difference").waitFor();
+  await take("key", "Changes in revision");
+  for (const [page, text] of [
+    ["members", "AllReady"],
+    ["backup", "Restorable to"],
   ]) {
-    const reader = await Reader.at(browser, store.origin, look, {
-      viewport: { width: look[1], height: suffix ? 800 : 900 },
-    });
-    const take = async (name, text) => {
-      await reader.see(text);
-      await reader.miss("Loading…");
-      await reader.page.mouse.move(0, 0);
-      await reader.page.screenshot({ path: picture(name + suffix) });
-    };
-    await reader.open("keys?folder=shop/config/");
-    await take("login", "Password");
-    await reader.logIn("root");
-    await take("tree", "workers/");
-    await reader.open(linkTo(CONFIG));
-    await reader.click("Diff");
-    await reader.role("group", "Difference").waitFor();
-    await take("key", "Changes in revision");
-    await reader.open(linkTo("/registry/pods/shop/web-0"));
-    await take("kubernetes", "created");
-    for (const [page, text] of [
-      ["leases", "shop/workers/2"],
-      ["locks", "in queue"],
-      ["members", "AllReady"],
-      ["users", "read and write"],
-      ["slow", "quorum and apply"],
-      ["backup", "Restorable to"],
-      ["keyspaces", "tracking"],
-    ]) {
-      await reader.open(page);
-      await take(page, text);
-    }
-    await reader.open(linkTo("shop/config/search"));
-    await reader.click("Edit");
-    await reader.fill(/^Value/, "engine: fast\nfuzzy: true");
-    await store.put("shop/config/search", "engine: exact\nfuzzy: true");
-    await reader.click("Save");
-    await take("conflict", "Not saved");
-    await reader.page.close();
+    await reader.open(page);
+    await take(page, text);
   }
+  await reader.page.close();
   await ofOverview(browser, members);
 }
 
@@ -160,19 +141,14 @@ async function ofOverview(browser, members) {
   // shown the samples up to then.
   const samples = await (await fetch(`${store.origin}/console/samples`)).json();
   samples.points.pop();
-  for (const [name, look] of [
-    ["overview", ["dark", 1400]],
-    ["overview-phone", ["light", 400]],
-  ]) {
-    const viewport = { width: look[1], height: look[1] > 400 ? 900 : 800 };
-    const reader = await Reader.at(browser, store.origin, look, { viewport });
-    await reader.page.route("**/samples*", (route) => route.fulfill({ json: samples }));
-    await reader.open("overview");
-    await reader.logIn("root");
-    await reader.see("Requests per second");
-    await reader.miss("Loading…");
-    await reader.page.mouse.move(0, 0);
-    await pause(1000);
-    await reader.page.screenshot({ path: picture(name) });
-  }
+  const viewport = { width: 1400, height: 900 };
+  const reader = await Reader.at(browser, store.origin, ["dark", 1400], { viewport });
+  await reader.page.route("**/samples*", (route) => route.fulfill({ json: samples }));
+  await reader.open("overview");
+  await reader.logIn("root");
+  await reader.see("Requests per second");
+  await reader.miss("Loading…");
+  await reader.page.mouse.move(0, 0);
+  await pause(1000);
+  await reader.page.screenshot({ path: picture("overview") });
 }
