@@ -22,6 +22,9 @@
 //! `reconcile` (one pass) and `platform` (effects). `keyspace` makes the decisions about a
 //! `KvKeyspace`. The crate exports only what `quorate` and the simulator use.
 //!
+//! Its long-running functions return boxed futures and are never inlined. The body of an `async fn`
+//! is compiled in the crate that polls it, so the CLI would otherwise compile the operator again.
+//!
 //! Must not know: the consensus core or the node. Members are reached only through the API.
 
 mod arguments;

@@ -231,6 +231,16 @@ fn import_input_parses_identically_in_any_encoding_and_layout() {
 }
 
 #[test]
+fn import_warns_about_empty_input() {
+    let member = Member::with_a_key();
+
+    for input in ["", " \n", "[]"] {
+        let said = run(&member, "import", input.as_bytes());
+        assert!(said.contains("the input has no keys"), "{input:?}: {said}");
+    }
+}
+
+#[test]
 fn an_import_with_a_value_that_is_too_large_writes_nothing() {
     let member = Member::with_a_key();
     let line = |key, len| {

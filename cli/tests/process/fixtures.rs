@@ -108,7 +108,9 @@ fn cluster_opens_in_full(name: &str) {
         first: &["node"],
         more: &["--feature-gates=InitialCorruptCheck=true", CHEAP_HASHES],
     };
-    let cluster = Cluster::start(&server, fixture.dir.path(), fixtures::base_port(name));
+    let base_port = fixtures::base_port(name);
+    quorate_support::ports::reserve_at(base_port).expect("the fixture's ports");
+    let cluster = Cluster::start(&server, fixture.dir.path(), base_port);
     let mut cluster = cluster.expect("the voters start");
     let all =
         [0, 1, 2, 3].map(|slot| format!("m{slot}=http://127.0.0.1:{}", cluster.port(slot) + 1));

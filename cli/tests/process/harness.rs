@@ -4,13 +4,11 @@ use crate::binary;
 use quorate_support::cluster::{self, Server};
 use quorate_support::process::Process;
 use quorate_support::relay::{Link, Relay};
-use quorate_support::wait;
+use quorate_support::{ports, wait};
 use std::io::{Error, Result};
-use std::net::TcpListener;
 use std::ops::Deref;
 use std::path::Path;
 use std::process::Command;
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 /// The timeout of every wait. When it expires, the test fails and names the awaited condition.
@@ -42,19 +40,9 @@ pub fn wait_for_progress(what: &str, more: u64, count: impl Fn() -> u64) {
     }
 }
 
-/// Returns the first port of a block of 100, whose first 50 ports were found to be free.
+/// Reserves a block of 100 ports until the test ends, and returns the first one.
 pub fn free_ports() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    for _ in 0..100 {
-        let block = NEXT.fetch_add(1, Ordering::Relaxed);
-        let spread = u16::try_from(std::process::id() % 97).expect("less than 97");
-        let base = 20_000 + (spread * 3 + block) % 100 * 100;
-        let free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
-        if (0..50).all(|offset| free(base + offset)) {
-            return base;
-        }
-    }
-    panic!("no block of free ports between 20000 and 30000");
+    ports::reserve(1).expect("a block of ports")
 }
 
 /// A static three-member cluster. It wraps `cluster::Cluster`, and panics instead of returning

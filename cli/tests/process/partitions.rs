@@ -246,8 +246,9 @@ fn up_moves_a_keyspace_partition_when_the_manifest_changes() {
         "  replicas: 1\n  config: {bcrypt-cost: '4'}\n",
     );
     let manifest = example + &secret("root") + &secret("shop");
-    // Three clusters need more ports than a block of `free_ports` has.
-    let mut up = Up::at(19_000, 1);
+    // Each of the three clusters has 200 ports.
+    let base = quorate_support::ports::reserve(6).unwrap();
+    let mut up = Up::at(base, 1);
     up.write_text(&manifest.replace("users: [{name: shop,", "users: [{name: other,"));
     let rejected = up.command(&[]).output().unwrap();
     assert!(
@@ -263,8 +264,8 @@ fn up_moves_a_keyspace_partition_when_the_manifest_changes() {
     };
     wait_for("the keyspace", || is_ready(&up, "orders in pool-b"));
     let sh = Shell::new(&[
-        ("a", "127.0.0.1:19000".to_owned()),
-        ("c", "127.0.0.1:19400".to_owned()),
+        ("a", format!("127.0.0.1:{base}")),
+        ("c", format!("127.0.0.1:{}", base + 400)),
     ]);
     for key in ["orders/1", "users/1"] {
         sh.ok(&format!("put {key} x {SHOP}"));

@@ -28,10 +28,15 @@ fn start(dir: &std::path::Path, base: u16, node: u16) -> Process {
     spawn_node(&args, &dir.join(format!("node{node}.log")))
 }
 
+/// The short form listens for peers 1,000 ports above its client port.
+fn short_form_ports() -> u16 {
+    quorate_support::ports::reserve(11).expect("enough ports")
+}
+
 #[test]
 fn mismatched_peer_lists_at_bootstrap_are_both_logged() {
     let dir = tempfile::tempdir().expect("a folder");
-    let base = free_ports();
+    let base = short_form_ports();
     let args = [
         "--id=node2".to_owned(),
         format!("--port={}", base + 2),
@@ -51,7 +56,7 @@ fn mismatched_peer_lists_at_bootstrap_are_both_logged() {
 #[test]
 fn short_flags_bootstrap_and_restart_a_three_member_cluster() {
     let dir = tempfile::tempdir().expect("a folder");
-    let base = free_ports();
+    let base = short_form_ports();
     for (life, order) in [[3, 1, 2], [2, 3, 1]].into_iter().enumerate() {
         let mut nodes = Vec::new();
         nodes.push(start(dir.path(), base, order[0]));
@@ -88,7 +93,7 @@ fn short_flags_bootstrap_and_restart_a_three_member_cluster() {
 #[test]
 fn command_line_without_node_and_with_common_spellings_works() {
     let dir = tempfile::tempdir().expect("a folder");
-    let base = free_ports();
+    let base = short_form_ports();
     let start = |(id, peer): (u16, &str)| {
         let mut command = crate::guard::quorate();
         command.args(["--node-id", &id.to_string(), "--peers", peer]);

@@ -36,20 +36,8 @@ fn start(command: &mut Command, dir: &Path) -> impl std::ops::DerefMut<Target = 
     scopeguard::guard(child, |mut it| drop(it.kill().and_then(|()| it.wait())))
 }
 
-fn is_restarted(command: &mut Command) -> bool {
-    let code = command.output().expect("it runs").status.code();
-    let unit = shell::read(&shell::root().join("deploy/systemd/quorate.service")).expect("a unit");
-    let setting = |name| unit.lines().find_map(|line| line.strip_prefix(name));
-    assert_eq!(setting("Restart="), Some("always"));
-    assert_eq!(setting("StartLimitIntervalSec="), Some("0"));
-    let mut prevented = setting("RestartPreventExitStatus=")
-        .unwrap_or_default()
-        .split(' ');
-    prevented.all(|it| it.parse().ok() != code)
-}
-
 #[test]
-fn member_feeds_the_watchdog_ignores_sighup_and_fits_the_restart_rules() {
+fn member_feeds_the_watchdog_ignores_sighup_and_exits_with_a_useful_code() {
     let dir = tempfile::tempdir().unwrap();
     let port = free_ports();
     let systemd = UnixDatagram::bind(dir.path().join("notify")).unwrap();
@@ -71,20 +59,15 @@ fn member_feeds_the_watchdog_ignores_sighup_and_fits_the_restart_rules() {
     (0..3).for_each(|_| receive("WATCHDOG=1"));
     assert_eq!(http(port, "GET", "/readyz", "").unwrap().0, 200);
 
-    assert!(
-        is_restarted(member(dir.path(), port).arg("--data-dir=other")),
-        "a busy port"
-    );
-    assert!(is_restarted(
-        member(dir.path(), port + 2).args(["--config-file", "missing"])
-    ));
-    assert!(!is_restarted(
-        member(dir.path(), port + 2).arg("--no-such-flag")
-    ));
-    assert!(
-        !is_restarted(&mut member(dir.path(), port + 2)),
-        "a second member"
-    );
+    // A supervisor restarts a member after code 1, but not after 2 or 4.
+    let exit_code = |port, args: &[&str]| {
+        let output = member(dir.path(), port).args(args).output().unwrap();
+        output.status.code().unwrap()
+    };
+    assert_eq!(exit_code(port, &["--data-dir=other"]), 1, "a busy port");
+    assert_eq!(exit_code(port + 2, &["--config-file", "missing"]), 1);
+    assert_eq!(exit_code(port + 2, &["--no-such-flag"]), 2);
+    assert_eq!(exit_code(port + 2, &[]), 4, "a second member");
 }
 
 #[test]

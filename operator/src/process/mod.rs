@@ -28,6 +28,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kube::Client;
 use kube::runtime::events::Reporter;
@@ -84,7 +85,15 @@ pub struct LeaseName {
 /// # Errors
 /// Returns a message if no API server is accessible, the listen address is in use, or the Lease is
 /// lost.
-pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), String> {
+#[inline(never)] // The crate's documentation explains the boxed futures.
+pub fn run(
+    settings: Settings,
+    stop: LocalBoxFuture<'_, ()>,
+) -> LocalBoxFuture<'_, Result<(), String>> {
+    Box::pin(serve(settings, stop))
+}
+
+async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), String> {
     let client = connect().await?;
     let metrics =
         Metrics::new().map_err(|error| format!("cannot register the metrics: {error}"))?;

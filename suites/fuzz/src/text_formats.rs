@@ -48,7 +48,7 @@ pub fn jwt(bytes: &[u8]) {
 
 /// Fuzzes the parser for the input of `quorate txn`.
 pub fn txn(bytes: &[u8]) {
-    match quorate::parse_txn(bytes) {
+    match quorate_cli::parse_txn(bytes) {
         Ok(txn) => assert_eq!(TxnRequest::decode(&txn.encode_to_vec()[..]), Ok(txn)),
         Err(message) => assert!(!message.is_empty()),
     }

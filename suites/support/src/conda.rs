@@ -1,7 +1,7 @@
 //! Installs third-party tools from conda-forge, which is much faster than compiling them.
 
 use crate::{go, shell};
-use anyhow::Result;
+use anyhow::{Context, Result};
 use std::path::PathBuf;
 
 /// Returns the path of `program` from a conda-forge package, which is installed into the cache
@@ -16,6 +16,12 @@ pub fn program(package: &str, version: &str, program: &str) -> Result<Option<Pat
         return Ok(None);
     }
     Ok(Some(path))
+}
+
+/// Like [`program`], but fails if the program is not available.
+pub fn required(package: &str, version: &str, name: &str) -> Result<PathBuf> {
+    program(package, version, name)?
+        .with_context(|| format!("cannot install {name} {version}: put micromamba on the PATH"))
 }
 
 /// Installs packages into one directory of the cache, and returns that directory.

@@ -12,6 +12,7 @@ pub mod http;
 pub mod keyspaces;
 pub mod notices;
 pub mod packages;
+pub mod ports;
 pub mod process;
 pub mod relay;
 pub mod releases;

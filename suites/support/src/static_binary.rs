@@ -2,10 +2,10 @@
 
 use crate::shell;
 use anyhow::{Context, Result};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The compiler flag for static linking. The `Dockerfile` uses the same flag.
-pub const STATIC_FLAG: &str = "-Ctarget-feature=+crt-static";
+const STATIC_FLAG: &str = "-Ctarget-feature=+crt-static";
 
 /// Compiles the binary for this machine. The next call replaces the file.
 pub fn compile() -> Result<PathBuf> {
@@ -32,4 +32,16 @@ pub fn compile_with(flags: &[&str], link_flags: &[&str]) -> Result<PathBuf> {
         &[("CARGO_ENCODED_RUSTFLAGS", &flags)],
     )?;
     Ok(shell::target().join(host).join("release/quorate"))
+}
+
+/// Links the debug build statically into `output`, without symbols. Only the binary's own small
+/// crate is compiled again. Unlike a release, the result follows `/etc/nsswitch.conf`.
+pub fn link_debug(output: &Path) -> Result<()> {
+    let build = ["rustc", "--locked", "--package=quorate", "--bin=quorate"];
+    let flags = ["--", STATIC_FLAG, "-Cstrip=symbols"];
+    shell::run("cargo", &[&build[..], &flags].concat())?;
+    std::fs::copy(shell::target().join("debug/quorate"), output)?;
+
+    // Put the ordinary debug build back in its place.
+    shell::run("cargo", &["build", "--locked"])
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 /// Restores a revision, and returns the summary and the messages.
 fn restored(sh: &Shell, archive: &str, revision: i64) -> (Value, String) {
     let output = sh.output(&format!(
-        "snapshot restore {archive} --at={revision} --data-dir=trial -o json"
+        "backup restore {archive} --at={revision} --data-dir=trial -o json"
     ));
     assert!(output.status.success(), "{output:?}");
     std::fs::remove_dir_all(sh.path("trial")).expect("it was restored");
@@ -74,7 +74,7 @@ fn revision_is_restored_with_every_change_of_access_before_the_next_one() {
     }
     let neighbors = format!("(revision {}) to", first + 2);
     sh.fails(
-        "snapshot restore archive --at=500 --data-dir=trial",
+        "backup restore archive --at=500 --data-dir=trial",
         &neighbors,
     );
 }

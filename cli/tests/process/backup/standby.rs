@@ -36,17 +36,17 @@ fn damaged_standby_is_named_and_kept_by_every_restore() {
         let intact = fs::read(&path).unwrap();
         let assert_is_kept = || {
             for url in [ARCHIVE, "missing/archive", "replica"] {
-                let line = format!("snapshot restore {url} --follow --data-dir data");
+                let line = format!("backup restore {url} --follow --data-dir data");
                 sh.fails(&line, &format!("history/{name}"));
             }
-            sh.fails("snapshot restore replica --data-dir data", "standby");
+            sh.fails("backup restore replica --data-dir data", "standby");
         };
         fs::write(&path, "").unwrap();
         assert_is_kept();
         fs::remove_file(&path).unwrap();
         assert_is_kept();
         if name == "SOURCE" {
-            let salvaged = sh.json("snapshot restore data/restoring --data-dir salvaged");
+            let salvaged = sh.json("backup restore data/restoring --data-dir salvaged");
             assert_eq!(salvaged["keys"], 2, "the remedy in the message works");
         }
         fs::write(&path, intact).unwrap();
@@ -114,7 +114,7 @@ fn standby_rejects_a_new_url_whose_logs_do_not_reach_back_to_its_data() {
 #[test]
 fn killed_restore_is_not_mistaken_for_a_standby() {
     let sh = last_copy();
-    let line = "snapshot restore replica --data-dir new";
+    let line = "backup restore replica --data-dir new";
     let partial = sh.path("new/restoring/history/MANIFEST");
     // The restore is short, so it can finish before it is killed.
     wait_for("a restore is killed", || {

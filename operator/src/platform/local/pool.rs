@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{LocalBoxFuture, join, join_all};
 use tokio::sync::watch;
 
 use super::cluster::BASE_PORT_DEFAULT;
@@ -84,11 +84,23 @@ impl Pool {
     }
 
     /// Like [`run()`]. `reports` has one entry for each cluster.
-    pub async fn run(
+    #[inline(never)] // The crate's documentation explains the boxed futures.
+    pub fn run<'a>(
+        &'a mut self,
+        until: Until,
+        reports: Vec<Box<dyn Report>>,
+        keyspace_report: &'a mut dyn FnMut(KeyspaceProgress<'_>),
+        stop: LocalBoxFuture<'a, ()>,
+    ) -> LocalBoxFuture<'a, Ended> {
+        Box::pin(self.run_and_stop(until, reports, keyspace_report, stop))
+    }
+
+    async fn run_and_stop(
         &mut self,
         until: Until,
-        (reports, keyspace_report): (&mut [impl Report], impl FnMut(KeyspaceProgress<'_>)),
-        stop: impl Future<Output = ()>,
+        reports: Vec<Box<dyn Report>>,
+        keyspace_report: &mut dyn FnMut(KeyspaceProgress<'_>),
+        stop: LocalBoxFuture<'_, ()>,
     ) -> Ended {
         let names = Vec::from_iter(self.clusters.iter().map(|it| it.name().to_owned()));
         let unseen = |local: &Local| (local.name().to_owned(), ClusterReport::new(local.ports));
@@ -107,7 +119,7 @@ impl Pool {
                 let latest = &latest;
                 async move {
                     let stop = async move { drop(ended.wait_for(|it| *it).await) };
-                    run(local, forever, &mut Tap { report, latest }, stop).await
+                    run(local, forever, &mut Tap { report, latest }, Box::pin(stop)).await
                 }
             });
         let keyspaces = keyspaces::run(&mut self.manifest, &names, &latest, until, keyspace_report);
@@ -156,12 +168,12 @@ fn base_ports(stored: &[Option<u16>], wanted: Option<u16>) -> Vec<u16> {
 }
 
 /// Forwards progress reports, and keeps each cluster's latest one for the keyspace reconciler.
-struct Tap<'a, R> {
-    report: &'a mut R,
+struct Tap<'a> {
+    report: Box<dyn Report>,
     latest: &'a RefCell<BTreeMap<String, ClusterReport>>,
 }
 
-impl<R: Report> Report for Tap<'_, R> {
+impl Report for Tap<'_> {
     fn progress(&mut self, progress: &Progress<'_>) {
         if let Some(last_report) = self.latest.borrow_mut().get_mut(progress.name) {
             last_report.status = progress.status.clone();

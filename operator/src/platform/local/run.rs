@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use tokio::time::{Instant, sleep};
 
 use crate::condition::{Truth, Type};
@@ -85,17 +86,27 @@ pub trait Report {
 /// Runs the cluster until `stop` completes or `until` is met, then stops the members gracefully.
 ///
 /// Errors are reported, and the failed work is retried.
-pub async fn run(
+#[inline(never)] // The crate's documentation explains the boxed futures.
+pub fn run<'a>(
+    local: &'a mut Local,
+    until: Until,
+    report: &'a mut dyn Report,
+    stop: LocalBoxFuture<'a, ()>,
+) -> LocalBoxFuture<'a, Ended> {
+    Box::pin(run_and_stop(local, until, report, stop))
+}
+
+async fn run_and_stop(
     local: &mut Local,
     until: Until,
-    report: &mut impl Report,
-    stop: impl Future<Output = ()>,
+    report: &mut dyn Report,
+    stop: LocalBoxFuture<'_, ()>,
 ) -> Ended {
-    tokio::pin!(stop);
     let ended = tokio::select! {
         ended = passes(local, until, report) => ended,
-        () = &mut stop => Ended::Stopped,
+        () = stop => Ended::Stopped,
     };
+
     report.stopping();
     loop {
         match local.stop() {
@@ -110,7 +121,7 @@ pub async fn run(
     }
 }
 
-async fn passes(local: &mut Local, until: Until, report: &mut impl Report) -> Ended {
+async fn passes(local: &mut Local, until: Until, report: &mut dyn Report) -> Ended {
     let deadline = until.limit.map(|limit| Instant::now() + limit);
     let mut memory = Memory::default();
     loop {
