@@ -166,9 +166,9 @@ fn token(secret: &[u8], user: &str, expiry: u32) -> String {
 
 /// Starts two members, so that there is a leader and a follower.
 async fn start(secret: &[u8]) -> [TestNode; 2] {
-    let listeners = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.10:0"));
-    let [a, b] = listeners.map(|bound| bound.and_then(|it| it.local_addr()).expect("a free port"));
-    let [a, b] = [("a", a), ("b", b)].map(|(name, own)| {
+    let first = quorate_support::ports::reserve(1).expect("a block of ports");
+    let [a, b] = [first, first + 1].map(|port| format!("127.0.0.1:{port}"));
+    let [a, b] = [("a", &a), ("b", &b)].map(|(name, own)| {
         let data = TempDir::new().expect("room for a directory");
         std::fs::write(data.path().join("secret"), secret).expect("room for a file");
         let line = format!(

@@ -12,7 +12,7 @@ use quorate_member::testing::pki::{LOCAL, TestCa, put, put_leaf};
 use quorate_node::config::{Allowed, InitialMember, InitialState, PortTls, Start, TlsSettings};
 use quorate_node::{Node, NodeConfig};
 use quorate_support::wait;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -37,20 +37,15 @@ fn write_leaves(files: &Path, ca: &TestCa) {
     }
 }
 
-fn free_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0")
-        .expect("the test has what it needs")
-        .local_addr()
-        .expect("the test has what it needs")
-}
-
 impl Cluster {
     fn start(ca: &TestCa) -> Self {
         let files = TempDir::new().expect("the test has what it needs");
         let data = TempDir::new().expect("the test has what it needs");
         let trusted = put(files.path(), "ca.crt", &ca.pem);
         write_leaves(files.path(), ca);
-        let addresses: Vec<SocketAddr> = (0..MEMBERS).map(|_| free_address()).collect();
+        let first = quorate_support::ports::reserve(1).expect("a block of ports");
+        let addresses = (first..).map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        let addresses = Vec::from_iter(addresses.take(MEMBERS));
         let initial_cluster: Vec<InitialMember> = addresses
             .iter()
             .enumerate()

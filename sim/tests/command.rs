@@ -93,7 +93,11 @@ fn shrinker_keeps_only_the_fault_kind_that_causes_the_failure() {
 
 #[test]
 fn coverage_counts_accumulate_and_fail_if_below_the_minimum() {
-    let file = format!("{}/marks.txt", env!("CARGO_TARGET_TMPDIR"));
+    let file = format!(
+        "{}/marks-{}.txt",
+        env!("CARGO_TARGET_TMPDIR"),
+        std::process::id()
+    );
     std::fs::write(&file, "     500 repair: ends\n").unwrap();
     let output = sim(&["--seeds", "10", "--marks", &file, "--marks-min", "1"]);
     let rare = String::from_utf8(output.stdout).unwrap();

@@ -12,7 +12,7 @@ use quorate_base::env::hooked::HookedDisk;
 use quorate_base::env::real::{RealDisk, RealNetwork, SystemClock, SystemRng};
 use quorate_base::env::{Environment, Listener, Network};
 use quorate_kv::Applied;
-use quorate_support::wait;
+use quorate_support::{ports, wait};
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -130,7 +130,7 @@ impl TestCluster {
     /// Starts a static cluster, and configures one more node to join it without starting it.
     pub(super) fn with_late_joiner(len: usize) -> Self {
         let mut cluster = Self::of_static(len);
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let listener = TcpListener::bind((ports::own_host(), 0)).unwrap();
         let address = listener.local_addr().unwrap();
         let url = format!("http://{address}");
         let dir = cluster.root.path().join("late");
@@ -171,9 +171,7 @@ impl TestCluster {
             .try_init();
         let root = tempfile::tempdir().unwrap();
         // Each test cluster gets its own IP, so that no other test takes a stopped member's port.
-        static CLUSTERS: AtomicUsize = AtomicUsize::new(0);
-        let [.., high, low] = CLUSTERS.fetch_add(1, Ordering::Relaxed).to_be_bytes();
-        let address = SocketAddr::from(([127, 1, high, low], 0));
+        let address = SocketAddr::from((ports::own_host(), 0));
         let listeners: Vec<Box<dyn Listener>> = (0..len)
             .map(|_| RealNetwork.listen(address).unwrap())
             .collect();
