@@ -4,7 +4,7 @@
 # The image has CA roots for backups over HTTPS, but no shell and no libraries. It runs as a numeric
 # non-root user and supports a read-only root file system. A member needs only its data directory.
 # `cargo xtask image` builds an equivalent image without a container engine, and the end-to-end tests use
-# that one. No test builds this file: one only checks that it names the same user, paths, ports and labels.
+# that one. `cargo xtask packages` builds this file with buildah, and compares the two.
 
 FROM rust:1.95.0-slim-bookworm AS build
 RUN apt-get update && \

@@ -1,5 +1,5 @@
 # Installs the operator from its chart. Set `repoURL` to your copy of this repository, and `image` to
-# your image. See docs/kubernetes/integrations.md.
+# your image. See docs/integrations.md.
 apiVersion: argoproj.io/v1alpha1
 kind: Application
 metadata:

@@ -1,5 +1,5 @@
 # External etcd for the Cluster API workload cluster `edge`. Apply it to the management cluster, in the
-# namespace of the Cluster, before control-plane.yaml. See docs/kubernetes/integrations.md.
+# namespace of the Cluster, before control-plane.yaml. See docs/integrations.md.
 apiVersion: quorate.dev/v1alpha1
 kind: KvCluster
 metadata:

@@ -4,6 +4,7 @@ name: quorate
 
 x-member: &member
   image: quorate/quorate:0.4.0
+  pull_policy: never # This name is only a local tag. Build the image first.
   restart: unless-stopped
   stop_grace_period: 30s
   environment:
@@ -22,19 +23,20 @@ services:
     <<: *member
     command: node --name=a --initial-advertise-peer-urls=http://a:2380 --advertise-client-urls=http://a:2379
     ports: ["127.0.0.1:2379:2379"]
-    volumes: ["a:/var/lib/quorate"]
+    volumes: ["data-a:/var/lib/quorate"]
   b:
     <<: *member
     command: node --name=b --initial-advertise-peer-urls=http://b:2380 --advertise-client-urls=http://b:2379
     ports: ["127.0.0.1:2389:2379"]
-    volumes: ["b:/var/lib/quorate"]
+    volumes: ["data-b:/var/lib/quorate"]
   c:
     <<: *member
     command: node --name=c --initial-advertise-peer-urls=http://c:2380 --advertise-client-urls=http://c:2379
     ports: ["127.0.0.1:2399:2379"]
-    volumes: ["c:/var/lib/quorate"]
+    volumes: ["data-c:/var/lib/quorate"]
 
+# Compose would read a volume name of one letter as a Windows drive.
 volumes:
-  a:
-  b:
-  c:
+  data-a:
+  data-b:
+  data-c:

@@ -21,7 +21,7 @@ spec:
     whenDeleted: Retain
     whenScaled: Delete
   resources:
-    # Memory holds the key index. See docs/operations/sizing.md. There is no CPU limit,
+    # Memory holds the key index. See docs/monitoring.md#sizing. There is no CPU limit,
     # because throttling can cause elections.
     requests: {cpu: "1", memory: 2Gi}
     limits: {memory: 4Gi}

@@ -1,5 +1,5 @@
 # Creates the cluster of backup.yaml from its archive, and continues the backup at the same URL. It
-# needs the same Secrets. Once the cluster exists, `restore` is ignored. See docs/restore.md.
+# needs the same Secrets. Once the cluster exists, `restore` is ignored. See docs/backup.md.
 apiVersion: quorate.dev/v1alpha1
 kind: KvCluster
 metadata:

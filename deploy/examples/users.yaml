@@ -1,5 +1,5 @@
 # A cluster with authentication enabled. It waits for the Secrets `shop-root` and `shop-reports`,
-# which each need the key `password`. See docs/operations/users.md.
+# which each need the key `password`. See docs/security.md.
 apiVersion: quorate.dev/v1alpha1
 kind: KvCluster
 metadata:

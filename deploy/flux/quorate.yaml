@@ -1,5 +1,5 @@
 # Installs the operator, then applies your clusters. Set `url` to your copy of this repository, and
-# `image` to your image. See docs/kubernetes/integrations.md.
+# `image` to your image. See docs/integrations.md.
 apiVersion: source.toolkit.fluxcd.io/v1
 kind: GitRepository
 metadata:

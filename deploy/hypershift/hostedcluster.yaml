@@ -2,7 +2,7 @@
 #
 # This file is not enough to start a control plane. It turns off HyperShift's PKI, so you must supply
 # the control plane's certificates and the ConfigMap `etcd-ca`.
-# Read docs/kubernetes/integrations.md first.
+# Read docs/integrations.md first.
 apiVersion: quorate.dev/v1alpha1
 kind: KvCluster
 metadata:

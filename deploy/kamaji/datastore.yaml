@@ -1,5 +1,5 @@
 # A cluster that stores the data of Kamaji's tenant control planes.
-# See docs/kubernetes/integrations.md.
+# See docs/integrations.md.
 #
 # Create the namespace and the root password, then apply this file:
 #   export QUORATE_PASSWORD="$(openssl rand -hex 16)"

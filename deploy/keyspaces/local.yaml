@@ -1,5 +1,5 @@
 # Three clusters and a keyspace with two partitions, for `quorate up`. Append the Secrets `root` and
-# `shop`, each with the key `password`. See docs/concepts/partitions.md.
+# `shop`, each with the key `password`. See docs/keyspaces.md.
 apiVersion: quorate.dev/v1alpha1
 kind: KvCluster
 metadata:

@@ -1,5 +1,5 @@
 # Two clusters that share a client CA, so that they can serve KvKeyspaces. They wait for the Secret
-# `pool-root`, which needs the key `password`. See docs/kubernetes/keyspaces-on-kubernetes.md.
+# `pool-root`, which needs the key `password`. See docs/keyspaces.md.
 apiVersion: quorate.dev/v1alpha1
 kind: KvCluster
 metadata:

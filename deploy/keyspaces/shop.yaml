@@ -1,5 +1,5 @@
 # The store of a hosted Kubernetes control plane, with its events in a second cluster.
-# Apply pool.yaml first. See docs/kubernetes/keyspaces-on-kubernetes.md.
+# Apply pool.yaml first. See docs/keyspaces.md.
 apiVersion: quorate.dev/v1alpha1
 kind: KvKeyspace
 metadata:

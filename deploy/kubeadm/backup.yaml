@@ -1,6 +1,6 @@
 # Saves a snapshot of a kubeadm control plane to a node every hour. Both `quorate snapshot restore`
 # and `etcdutl snapshot restore` accept the file. It is replaced only by a complete one, so copy it
-# off the node to keep older ones. See docs/start/kubeadm.md.
+# off the node to keep older ones. See docs/kubeadm.md.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

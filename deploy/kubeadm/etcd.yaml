@@ -1,5 +1,5 @@
 # Makes kubeadm's etcd pod run Quorate. Apply it with `kubectl patch --local`, or pass this
-# directory to kubeadm's --patches. See docs/start/kubeadm.md.
+# directory to kubeadm's --patches. See docs/kubeadm.md.
 spec:
   containers:
     - name: etcd

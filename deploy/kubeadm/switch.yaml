@@ -1,5 +1,5 @@
 # A static pod that runs Quorate next to kubeadm's etcd during a live switch. It uses etcd's
-# certificates. Replace the words between @ signs as docs/start/kubeadm.md describes.
+# certificates. Replace the words between @ signs as docs/kubeadm.md describes.
 # Add the limits that you have added to etcd's flags, such as --quota-backend-bytes.
 apiVersion: v1
 kind: Pod

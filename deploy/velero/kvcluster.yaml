@@ -1,5 +1,5 @@
 # A cluster that restores itself from its archive when Velero recreates it.
-# See docs/kubernetes/integrations.md.
+# See docs/integrations.md.
 #
 # It needs the namespace `data`, and two Secrets with the label that schedule.yaml selects:
 #   kubectl -n data create secret generic orders-bucket --from-env-file=credentials.env

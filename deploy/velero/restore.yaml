@@ -1,5 +1,5 @@
 # Recreates the KvCluster `orders` and its Secrets from a backup of schedule.yaml. Install the
-# operator first. See docs/kubernetes/integrations.md.
+# operator first. See docs/integrations.md.
 apiVersion: velero.io/v1
 kind: Restore
 metadata:

@@ -1,5 +1,5 @@
 # Backs up the KvCluster `orders` and its Secrets every hour, and no volumes. The data is in the
-# cluster's own archive. See docs/kubernetes/integrations.md.
+# cluster's own archive. See docs/integrations.md.
 apiVersion: velero.io/v1
 kind: Schedule
 metadata:

@@ -1,40 +1,13 @@
-//! Finds the string literals and the calls in Rust source code.
+//! Finds the calls of a function in Rust source code, and their literal arguments.
 
 use anyhow::{Result, anyhow};
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use syn::{Lit, LitStr};
 
-/// A string literal, as it is written in the code.
-pub struct Literal<'a> {
-    /// The byte offset of `source` in the code.
-    pub offset: usize,
-    /// The text between the quotes, with its escapes.
-    pub source: &'a str,
-}
-
 /// The arguments of a call that are string literals or plain names.
 pub struct Call {
     pub strings: Vec<String>,
     pub names: Vec<String>,
-}
-
-/// Returns the string literals in order, including those in macros.
-pub fn find(code: &str) -> Result<Vec<Literal<'_>>> {
-    let literal = |token: &TokenTree| {
-        let range = string(token)?.span().byte_range();
-        let written = &code[range.clone()];
-        // The lexer turns a doc comment into an attribute with a string literal.
-        if written.starts_with('/') {
-            return None;
-        }
-        let start = written.find('"')? + 1;
-        let end = written.rfind('"')?;
-        Some(Literal {
-            offset: range.start + start,
-            source: &written[start..end],
-        })
-    };
-    Ok(tokens(code)?.iter().filter_map(literal).collect())
 }
 
 /// Returns the calls of `function` whose first argument is a string literal, in order.
@@ -98,21 +71,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn string_literals_are_found_outside_comments_with_their_offsets() {
-        let code = r##"// "no" é
-            /// "no"
-            fn f<'a>() { m!('"', "a \" // b", /* " */ r#"c " \"#, 1) }"##;
-        let found = find(code).unwrap();
-        let sources = Vec::from_iter(found.iter().map(|literal| literal.source));
-        assert_eq!(sources, [r#"a \" // b"#, r#"c " \"#]);
-        for literal in found {
-            assert!(code[literal.offset..].starts_with(literal.source));
-        }
+    fn calls_are_found_outside_comments_with_their_arguments() {
+        let code = r#"// flag("no")
+            const ALL: [Flag; 2] = [flag("name", Text, "a \" // b"), flag(other)];"#;
+
+        let found = calls(code, "flag").unwrap();
+        assert_eq!(found.len(), 1);
+        assert_eq!(found[0].strings, ["name", r#"a " // b"#]);
+        assert_eq!(found[0].names, ["Text"]);
     }
 
     #[test]
     fn unclosed_string_is_an_error_that_names_its_line() {
-        let error = find("\nconst A: &str = \"a;").err().unwrap();
+        let error = calls("\nconst A: &str = \"a;", "flag").err().unwrap();
         assert!(error.to_string().starts_with("line 2 "), "{error}");
     }
 }

@@ -12,10 +12,10 @@ mod dist;
 mod faults;
 mod fixture;
 mod fuzz;
-mod krew;
 mod kube;
 mod literals;
 mod macos;
+mod packages;
 mod planted;
 mod reference;
 mod release_checks;
@@ -117,11 +117,15 @@ enum Command {
         #[arg(value_parser = clients::languages())]
         languages: Vec<String>,
     },
-    /// Builds the archive, the Debian package, the chart archive and their checksums.
+    /// Builds the files of a release: the archive, the packages, the image and the chart.
     ///
     /// It compiles the binary twice for profile-guided optimization, which needs Go and can take
     /// over an hour on two cores.
     Dist(dist::Options),
+    /// Pushes the images of a release, and writes the files to publish into `target/publish`.
+    Publish(dist::publish::Options),
+    /// Runs the Dockerfile, the image, the Compose file and the Debian package (needs root).
+    Packages(packages::Options),
     /// Packs `kubectl quorate` for krew.
     Krew {
         /// Pack this static binary instead of compiling one.
@@ -222,7 +226,9 @@ fn main() -> ExitCode {
         Command::Console(options) => console::run(&options),
         Command::Clients { languages } => clients::run(&languages),
         Command::Dist(options) => dist::run(&options),
-        Command::Krew { url, program } => krew::run(&url, program),
+        Command::Publish(options) => dist::publish::run(&options),
+        Command::Packages(options) => packages::run(&options),
+        Command::Krew { url, program } => dist::krew::run(&url, program),
         Command::Site => site::run(),
         Command::Sim { planted, args } => {
             let args: Vec<&str> = args.iter().map(String::as_str).collect();

@@ -206,6 +206,11 @@ const PARTS: &[Part] = &[
         ],
     },
     Part {
+        name: "packages",
+        about: "Compiles the Dockerfile, and runs its binary with Podman, Compose and systemd",
+        commands: &["xtask packages --compile"],
+    },
+    Part {
         name: "fuzz-network",
         about: "Fuzzes each parser of network input for ten minutes",
         commands: &["xtask fuzz request command peer jwt"],

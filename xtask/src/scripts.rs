@@ -22,14 +22,15 @@ pub fn run() -> Result<()> {
     with(&[".go"]).into_iter().try_for_each(go_file)?;
     javascript(&with(&[".js", ".mjs", ".cjs", ".jsx", ".ts", ".tsx"]))?;
     packages::need("shellcheck", "shellcheck")?;
-    let actionlint = conda::program("actionlint", "1.7.12", "actionlint")?;
-    let actionlint = actionlint.context("the workflows cannot be checked: install micromamba")?;
+    let actionlint = conda::required("actionlint", "1.7.12", "actionlint")?;
     shell::run(&actionlint.to_string_lossy(), &[])?;
     let options = ["-fsyntax-only", "-Wall", "-Wextra", "-Werror"];
     check(Path::new("cc"), &options, &with(&[".c"]))?;
-    shell::run(
-        "shellcheck",
-        &with(&[".sh", ".ci/run", "/postinst", "/prerm"]),
+    let shell_scripts = with(&[".sh", ".ci/run", "/postinst", "/prerm"]);
+    check(
+        Path::new("shellcheck"),
+        &["--external-sources"],
+        &shell_scripts,
     )
 }
 

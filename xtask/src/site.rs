@@ -45,12 +45,13 @@ pub fn run() -> Result<()> {
         }
     }
     let summary = shell::read(&source.join("docs/SUMMARY.md"))?;
+    let chapters = summary.replace("](", "](docs/").replace("docs/../", "");
+    // The README links to the table of contents, and mdBook renders only the pages that it lists.
     fs::write(
         source.join("SUMMARY.md"),
-        summary.replace("](", "](docs/").replace("docs/../", ""),
+        chapters + "\n[Table of contents](docs/SUMMARY.md)\n",
     )?;
     fs::rename(source.join("docs/book.toml"), folder.join("book.toml"))?;
-    fs::remove_file(source.join("docs/SUMMARY.md"))?;
     check_pages(&source, &summary)?;
     shell::run(
         &mdbook()?.to_string_lossy(),

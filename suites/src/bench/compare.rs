@@ -90,8 +90,7 @@ impl Comparison<'_> {
             println!("{}", line.trim_end());
         }
         self.judge(samples, report);
-        let cpu = ratio(samples, QUORATE, CPU);
-        report.add(self.table, self.title, self.cells(samples), Some(cpu));
+        report.add(self.table, self.title, self.cells(samples));
     }
 
     /// Returns the cells of the workload's row in its Markdown table.

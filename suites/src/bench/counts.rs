@@ -78,7 +78,7 @@ fn record(
         cells.resize(4, "n/a".to_owned());
         let title = format!("{load}, {}", server.name);
         println!("{title:<40} {}", cells.join("  "));
-        report.add(Table::Counts, &title, cells, None);
+        report.add(Table::Counts, &title, cells);
     }
     Ok(())
 }

@@ -6,7 +6,6 @@ use super::control::leader;
 use super::load::{ETCD, QUORATE, Stage, above, figures};
 use super::publish::pair;
 use super::report::{Report, Table};
-use super::stats::Ratio;
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::Cluster;
 use quorate_support::etcd;
@@ -64,8 +63,7 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
             pair(ours.p99_ms, theirs.p99_ms, 1),
             pair(ours.healthy_p99_ms, theirs.healthy_p99_ms, 1),
         ];
-        let ratio = Ratio::of(&[ours.p99_ms], &[theirs.p99_ms]);
-        report.add(Table::Disk, title, cells, Some(ratio));
+        report.add(Table::Disk, title, cells);
     }
     Ok(())
 }

@@ -167,7 +167,7 @@ fn record(stage: &Stage, title: &str, signal: Signal, gaps: &[Vec<f64>], report:
         of_median.to_string(),
         of_p90.to_string(),
     ];
-    report.add(Table::Failover, title, cells, Some(of_median));
+    report.add(Table::Failover, title, cells);
 }
 
 #[cfg(test)]

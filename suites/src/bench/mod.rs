@@ -33,12 +33,12 @@ mod trials;
 
 pub use training::train;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use clap::Args;
 use load::{QUORATE, Stage};
 use quorate_support::cluster::{self, Server};
 use quorate_support::{etcd, shell};
-use report::{Report, Row, Table};
+use report::Report;
 use std::path::{Path, PathBuf};
 
 /// Options of the benchmark.
@@ -77,7 +77,7 @@ pub struct Options {
     /// Leave etcd out of the `flood:` rows, along with the goals that depend on its figures.
     #[arg(long, conflicts_with = "publish")]
     without_etcd: bool,
-    /// Run every workload of the benchmarks page, print its tables, and write its charts.
+    /// Run every workload of the benchmarks page, print its tables, and write its chart.
     #[arg(long)]
     publish: bool,
 }
@@ -112,7 +112,7 @@ pub fn run(options: &Options) -> Result<()> {
     if options.publish {
         // A failed trial must not lose the results of the hour before it.
         print!("{}", publish::tables(&report.rows));
-        let drawn = draw_charts(report.rows, &report.failures, &machine);
+        let drawn = draw_chart(&report.failures, &machine);
         measured.and(drawn)?;
     } else {
         measured?;
@@ -123,23 +123,11 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn draw_charts(rows: Vec<Row>, failures: &[(&str, [f64; 2])], machine: &str) -> Result<()> {
-    let (disks, others): (Vec<_>, _) = rows.into_iter().partition(|it| it.table == Table::Disk);
-    let charts = [
-        (chart::PATH, chart::draw(&others, machine)),
-        (chart::DISKS_PATH, chart::draw(&disks, machine)),
-        (chart::OUTAGES_PATH, chart::draw_failures(failures, machine)),
-    ];
-    let charts = charts.map(|(path, chart)| Some((path, chart?)));
-    // The floods have a table, but no chart.
-    let has_floods = others.iter().any(|it| it.table == Table::Floods);
-    ensure!(
-        has_floods || charts.iter().any(Option::is_some),
-        "there is no chart, because no selected workload runs on etcd"
-    );
-    for (path, chart) in charts.into_iter().flatten() {
-        std::fs::write(shell::root().join(path), chart)?;
-        println!("\nwrote {path}");
+/// Writes the chart of the outages, if any of them ran.
+fn draw_chart(failures: &[(&str, [f64; 2])], machine: &str) -> Result<()> {
+    if let Some(svg) = chart::draw_failures(failures, machine) {
+        std::fs::write(shell::root().join(chart::PATH), svg)?;
+        println!("\nwrote {}", chart::PATH);
     }
     Ok(())
 }

@@ -76,7 +76,7 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
             // These events have no single moment from which a failure would count as late.
             "n/a".clone_into(&mut cells[1]);
         }
-        report.add(Table::Outages, title, cells, None);
+        report.add(Table::Outages, title, cells);
         report.failures.push((title, [ours[0], theirs[0]]));
     }
     Ok(())

@@ -123,9 +123,9 @@ mod tests {
     fn benchmark_results_of_the_same_kind_share_a_markdown_table() {
         let mut report = Report::default();
         let cells = |count: u8| Vec::from_iter((1..=count).map(|cell| cell.to_string()));
-        report.add(Table::Failover, "kill", cells(5), None);
-        report.add(Table::Failover, "stop", cells(5), None);
-        report.add(Table::Trials, "watch", cells(4), None);
+        report.add(Table::Failover, "kill", cells(5));
+        report.add(Table::Failover, "stop", cells(5));
+        report.add(Table::Trials, "watch", cells(4));
         let expected = "
 | Workload | Median gap (ms) | p90 gap (ms) | Worst gap (ms) | Median ratio | p90 ratio |
 |---|--:|--:|--:|--:|--:|

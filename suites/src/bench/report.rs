@@ -29,8 +29,6 @@ pub struct Row {
     pub title: String,
     /// The table cells that follow the workload's title.
     pub cells: Vec<String>,
-    /// The ratio to etcd that the chart shows.
-    pub ratio: Option<Ratio>,
 }
 
 #[derive(Default)]
@@ -46,7 +44,7 @@ pub struct Report {
 
 impl Report {
     /// Adds a row to publish, and capitalizes its title.
-    pub fn add(&mut self, table: Table, title: &str, cells: Vec<String>, ratio: Option<Ratio>) {
+    pub fn add(&mut self, table: Table, title: &str, cells: Vec<String>) {
         let mut letters = title.chars();
         let first = letters.next().map(|letter| letter.to_ascii_uppercase());
         let title = first.into_iter().chain(letters).collect();
@@ -54,7 +52,6 @@ impl Report {
             table,
             title,
             cells,
-            ratio,
         });
     }
 

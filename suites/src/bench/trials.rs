@@ -147,7 +147,6 @@ fn expiry(stage: &Stage, report: &mut Report) -> Result<()> {
         );
     }
     let mut cells = Vec::new();
-    let mut charted = None;
     for (what, all) in [
         ("time to revoke", seconds),
         ("p99 of concurrent puts", p99_ms),
@@ -158,8 +157,7 @@ fn expiry(stage: &Stage, report: &mut Report) -> Result<()> {
         println!("  {what}: {ratio} of etcd's");
         report.judge(EXPIRY, what, ratio, BELOW_ETCD);
         cells.extend([pair(median(ours), median(theirs), 1), ratio.to_string()]);
-        charted.get_or_insert(ratio);
     }
-    report.add(Table::Expiry, EXPIRY, cells, charted);
+    report.add(Table::Expiry, EXPIRY, cells);
     Ok(())
 }

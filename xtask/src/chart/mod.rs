@@ -18,8 +18,6 @@ mod render;
 mod states;
 mod tools;
 mod upgrades;
-
-pub use tools::Tools;
 mod values;
 
 use anyhow::{Context, Result, bail};
@@ -27,6 +25,7 @@ use clap::Args;
 use quorate_support::shell;
 use serde_json::Value;
 use std::path::PathBuf;
+use tools::Tools;
 
 pub use alerts::every_alert_is_tested_and_explained;
 pub use dashboards::{metrics_are_listed_and_exist, panels_are_complete};
@@ -34,6 +33,7 @@ pub use docs::{documents_name_what_exists, every_reason_is_explained};
 pub use generate::{generated_files_are_current, write_generated};
 pub use render::rendered_manifests_are_current;
 pub use states::expected::every_panel_has_a_value;
+pub use tools::helm;
 pub use values::{schema_is_closed, values_are_described};
 
 #[derive(Args)]

@@ -1,7 +1,8 @@
 //! Finds the third-party tools of the chart checks: helm, helm-unittest, kubectl and Prometheus.
 //!
-//! Each comes from the cache or the PATH. A missing one is installed once: helm and kubectl from
-//! conda-forge, helm-unittest from its Go module, and Prometheus from Debian's package.
+//! Each is installed once, without root: helm and kubectl from conda-forge in their pinned
+//! versions, helm-unittest from its Go module, and Prometheus from Debian's packages. The last two
+//! can also be on the PATH.
 
 use anyhow::{Context, Result, bail};
 use quorate_support::{conda, go, shell};
@@ -25,8 +26,8 @@ impl Tools {
     pub fn ready() -> Result<Self> {
         let cache = go::cache()?;
         std::fs::create_dir_all(cache.join("bin"))?;
-        let helm = find_or_conda("helm", "kubernetes-helm", HELM_VERSION, &cache)?;
-        let kubectl = find_or_conda("kubectl", "kubernetes-client", KUBECTL_VERSION, &cache)?;
+        let helm = helm()?;
+        let kubectl = conda::required("kubernetes-client", KUBECTL_VERSION, "kubectl")?;
         let unittest = match find("helm-unittest", &cache) {
             Some(path) => path,
             None => build(
@@ -91,20 +92,17 @@ impl Tools {
     }
 }
 
+/// Installs helm if it is missing, and returns its path.
+pub fn helm() -> Result<PathBuf> {
+    conda::required("kubernetes-helm", HELM_VERSION, "helm")
+}
+
 fn find(name: &str, cache: &Path) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::iter::once(cache.join("bin"))
         .chain(std::env::split_paths(&path))
         .map(|folder| folder.join(name))
         .find(|file| file.is_file())
-}
-
-fn find_or_conda(name: &str, package: &str, version: &str, cache: &Path) -> Result<PathBuf> {
-    match find(name, cache) {
-        Some(path) => Ok(path),
-        None => conda::program(package, version, name)?
-            .with_context(|| format!("put {name} or micromamba on the PATH")),
-    }
 }
 
 /// Builds a Go program inside its downloaded module. That honors the module's `replace` directives,
@@ -134,12 +132,14 @@ fn build(cache: &Path, name: &str, module: &str, version: &str, package: &str) -
     Ok(target)
 }
 
-/// Extracts promtool and Prometheus from Debian's package, without installing a service.
+/// Extracts promtool and Prometheus from Debian's packages, without installing a service.
 fn unpack_prometheus(cache: &Path) -> Result<(PathBuf, PathBuf)> {
     let folder = cache.join("deb");
     std::fs::create_dir_all(&folder)?;
-    let script = "apt-get update -qq && apt-get download -q prometheus >/dev/null \
-                  && dpkg-deb -x prometheus_*.deb unpacked \
+    // Only root can update the package lists. Since Debian 13, promtool has its own package.
+    let script = "[ $(id -u) != 0 ] || apt-get update -qq \
+                  && apt-get download -q $(apt-cache search -n '^(prometheus|promtool)$' | cut -d' ' -f1) >/dev/null \
+                  && for package in *.deb; do dpkg-deb -x $package unpacked; done \
                   && cp unpacked/usr/bin/prometheus unpacked/usr/bin/promtool ../bin/";
     let status = Command::new("sh")
         .args(["-c", script])

@@ -1,18 +1,22 @@
 //! `cargo xtask dist`: builds the files of a release into `target/dist`.
 
+pub mod krew;
 mod profiled;
+pub mod publish;
 mod trial;
 
-use crate::chart::Tools;
+use crate::{chart, kube};
 use anyhow::{Context, Result};
 use clap::Args;
-use quorate_support::{notices, shell};
+use quorate_support::{notices, packages, shell};
 use sha2::{Digest, Sha256};
 use std::env::consts::{ARCH, OS};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+const CHART: &str = "charts/quorate-operator";
+const CHECKSUMS: &str = "SHA256SUMS";
 /// Each shell, and its completion file below a `share` directory.
 const COMPLETIONS: [(&str, &str); 3] = [
     ("bash", "bash-completion/completions/quorate"),
@@ -29,33 +33,81 @@ pub struct Options {
     pub check: bool,
 }
 
+/// Whether to compress the Debian package, which takes long for a debug build.
+#[derive(Clone, Copy)]
+pub enum Compression {
+    None,
+    Xz,
+}
+
+/// The packages of [`pack`] that contain a binary to try.
+pub struct Packed {
+    archive: PathBuf,
+    debian_package: PathBuf,
+}
+
 pub fn run(options: &Options) -> Result<()> {
+    // Report a missing tool or license file before the long build.
+    let helm = chart::helm()?;
+    packages::need("dpkg-deb", "dpkg")?;
+    notices::files()?;
+    if options.check {
+        trial::check_namespaces()?;
+    }
+
     let out = fresh("dist")?;
-    let staging = fresh("dist-staging")?;
-    let program = staging.join("quorate");
+    let program = fresh("dist-staging")?.join("quorate");
     fs::copy(profiled::compile()?, &program)?;
 
-    let archive = archive(&program, &staging, &out)?;
-    let package = debian_package(&program, &staging.join("debian"), &out)?;
-    Tools::ready()?.helm(&[
-        "package",
-        "charts/quorate-operator",
-        "--destination",
-        &text(&out),
-    ])?;
-    let mut sums = String::new();
-    for file in shell::files(&text(&out), "")? {
-        let name = file.file_name().context("a file has a name")?.display();
-        let digest = Sha256::digest(fs::read(&file)?);
-        let digest = String::from_iter(digest.iter().map(|byte| format!("{byte:02x}")));
-        sums += &format!("{digest}  {name}\n");
-        println!("dist: {}", shell::shown(&file));
-    }
-    fs::write(out.join("SHA256SUMS"), sums)?;
+    let packed = pack(&program, &helm, Compression::Xz, &out)?;
     if options.check {
-        trial::run(&archive, &package)?;
+        trial::run(&packed.archive, &packed.debian_package)?;
     }
     Ok(())
+}
+
+/// Writes the release files for a static binary into `out`. It works in the binary's directory.
+pub fn pack(program: &Path, helm: &Path, compression: Compression, out: &Path) -> Result<Packed> {
+    let staging = program.parent().context("the binary has no directory")?;
+
+    let packed = Packed {
+        archive: archive(program, staging, out)?,
+        debian_package: debian_package(program, &staging.join("debian"), compression, out)?,
+    };
+    krew::archive(program, &staging.join("krew"), out)?;
+
+    let image = out.join(format!("{}{}.tar", publish::image_prefix(), architecture()));
+    kube::run(&[
+        "image",
+        "--program",
+        &text(program),
+        "--output",
+        &text(&image),
+    ])?;
+    package_chart(helm, &shell::root().join(CHART), out)?;
+
+    write_checksums(out)?;
+    Ok(packed)
+}
+
+fn package_chart(helm: &Path, chart: &Path, out: &Path) -> Result<()> {
+    let args = ["package", &text(chart), "--destination", &text(out)];
+    shell::output(&text(helm), &args).map(drop)
+}
+
+/// Lists the files of a directory with their checksums, and prints their paths.
+fn write_checksums(directory: &Path) -> Result<()> {
+    let mut sums = String::new();
+    for file in shell::files(&text(directory), "")? {
+        sums += &format!("{}  {}\n", sha256(&file)?, file_name(&file));
+        println!("dist: {}", shell::shown(&file));
+    }
+    Ok(fs::write(directory.join(CHECKSUMS), sums)?)
+}
+
+fn sha256(file: &Path) -> Result<String> {
+    let digest = Sha256::digest(fs::read(file)?);
+    Ok(digest.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
 fn archive(program: &Path, staging: &Path, out: &Path) -> Result<PathBuf> {
@@ -79,7 +131,12 @@ fn archive(program: &Path, staging: &Path, out: &Path) -> Result<PathBuf> {
     Ok(archive)
 }
 
-fn debian_package(program: &Path, root: &Path, out: &Path) -> Result<PathBuf> {
+fn debian_package(
+    program: &Path,
+    root: &Path,
+    compression: Compression,
+    out: &Path,
+) -> Result<PathBuf> {
     install_program(program, &root.join("usr"))?;
     notices::write(&root.join(notices::DIRECTORY))?;
     for (from, to, mode) in [
@@ -109,18 +166,20 @@ fn debian_package(program: &Path, root: &Path, out: &Path) -> Result<PathBuf> {
         .replace("@ARCHITECTURE@", architecture());
     fs::write(root.join("DEBIAN/control"), control)?;
     fs::write(root.join("DEBIAN/conffiles"), "/etc/quorate/quorate.yaml\n")?;
+
     let package = out.join(format!("quorate_{VERSION}_{}.deb", architecture()));
-    shell::run(
-        "dpkg-deb",
-        &[
-            "--root-owner-group",
-            "-Zxz",
-            "--build",
-            &text(root),
-            &text(&package),
-        ],
-    )
-    .context("cannot build the Debian package; dpkg-deb is in the package `dpkg`")?;
+    let method = match compression {
+        Compression::None => "-Znone",
+        Compression::Xz => "-Zxz",
+    };
+    let args = [
+        "--root-owner-group",
+        method,
+        "--build",
+        &text(root),
+        &text(&package),
+    ];
+    shell::run("dpkg-deb", &args)?;
     Ok(package)
 }
 
@@ -148,7 +207,7 @@ fn deployed(directory: &str, file: &str) -> PathBuf {
 }
 
 /// Returns the name that Debian and Kubernetes use for this CPU architecture.
-pub fn architecture() -> &'static str {
+fn architecture() -> &'static str {
     match ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
@@ -157,7 +216,7 @@ pub fn architecture() -> &'static str {
 }
 
 /// Returns an empty directory below `target`.
-fn fresh(name: &str) -> Result<PathBuf> {
+pub fn fresh(name: &str) -> Result<PathBuf> {
     let directory = shell::target().join(name);
     if directory.exists() {
         fs::remove_dir_all(&directory)?;
@@ -166,6 +225,10 @@ fn fresh(name: &str) -> Result<PathBuf> {
     Ok(directory)
 }
 
-fn text(path: &Path) -> String {
+fn file_name(path: &Path) -> String {
+    text(Path::new(path.file_name().unwrap_or_default()))
+}
+
+pub fn text(path: &Path) -> String {
     path.to_string_lossy().into_owned()
 }

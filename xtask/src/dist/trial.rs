@@ -9,6 +9,7 @@ use std::time::Duration;
 
 /// Avoids the default ports, which the developer's own cluster may be using.
 const BASE_PORT: u16 = 24990;
+const NAMESPACES: [&str; 3] = ["--map-root-user", "--mount", "--net"];
 /// The crates that are used only to develop and test Quorate.
 const UNPUBLISHED: [&str; 7] = [
     "e2e",
@@ -71,6 +72,13 @@ pub fn run(archive: &Path, package: &Path) -> Result<()> {
     try_cluster("cargo install", &root.join("bin/quorate"))
 }
 
+/// Checks that this user can create the namespaces of [`check_name_lookup`].
+pub fn check_namespaces() -> Result<()> {
+    shell::output("unshare", &[&NAMESPACES[..], &["true"]].concat())
+        .map(drop)
+        .context("--check needs unshare from util-linux, and permission to create user namespaces")
+}
+
 /// Checks that a name lookup loads none of the host's NSS modules.
 ///
 /// glibc loads a module for each source in `/etc/nsswitch.conf` that is not built in. The lookup
@@ -80,10 +88,10 @@ fn check_name_lookup(program: &Path) -> Result<()> {
     std::fs::write(&sources, "hosts: missing [UNAVAIL=return] files\n")?;
     let script = r#"mount --bind "$0" /etc/nsswitch.conf && "$1" status --endpoints=localhost:1"#;
     let output = shell::command("unshare")
-        .args(["--map-root-user", "--mount", "--net", "sh", "-c", script])
+        .args(NAMESPACES)
+        .args(["sh", "-c", script])
         .args([&sources, program])
-        .output()
-        .context("cannot start unshare, which is in util-linux")?;
+        .output()?;
     // A connection error shows that the name was resolved, so `nsswitch.conf` was ignored.
     let message = String::from_utf8_lossy(&output.stderr);
     ensure!(

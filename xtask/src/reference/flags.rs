@@ -14,7 +14,7 @@ const INTRODUCTION: &str = "\
 environment variable: `--data-dir` is `ETCD_DATA_DIR`. With `--config-file`, the member reads its
 flags from that file and ignores all other flags and variables, which it names in a warning.
 
-[Static clusters](../operations/static-clusters.md) shows complete command lines, and
+[Configure the members](../deploy.md#configure-the-members) shows a complete configuration, and
 [Differences from etcd](etcd-differences.md) lists the settings that behave differently.
 
 ## Supported flags

@@ -8,7 +8,7 @@ const INTRODUCTION: &str = "\
 # Metrics reference
 
 Members and the operator serve Prometheus metrics at `/metrics`. A family with labels may be absent
-until its first series has a value. [Monitoring](../operations/monitoring.md) explains how to
+until its first series has a value. [Size and monitor](../monitoring.md) explains how to
 scrape the metrics, and which dashboards and alerts use them.
 ";
 

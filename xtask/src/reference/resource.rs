@@ -17,8 +17,7 @@ pub const KEYSPACE: &str = "\
 # KvKeyspace reference
 
 This page lists every field of the `KvKeyspace` resource. `kubectl explain kvk.spec` prints the same
-descriptions. [Keyspaces on Kubernetes](../kubernetes/keyspaces-on-kubernetes.md) shows how
-to use it.
+descriptions. [Keyspaces for many tenants](../keyspaces.md#on-kubernetes) shows how to use it.
 ";
 
 pub fn page(kind: &str, introduction: &str) -> Result<String> {

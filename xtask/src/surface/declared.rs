@@ -53,17 +53,16 @@ pub fn entries(tree: &Path) -> Result<Entries> {
         let code = read(&format!("operator/src/{file}")).unwrap_or_default();
         entries.extend(variant_names(&code, name).map(|name| format!("condition {kind}{name}")));
     }
-    for line in read("cli/src/failure.rs")?
-        .lines()
-        .filter(|line| line.contains("Failure::"))
-    {
+    // Releases up to 0.3.0 have the commands in `cli/src`.
+    let failures = read("cli/commands/src/failure.rs").or_else(|_| read("cli/src/failure.rs"))?;
+    for line in failures.lines().filter(|line| line.contains("Failure::")) {
         let code = line
             .rsplit("=> ")
             .next()
             .and_then(|number| number.trim_end_matches(',').parse::<u8>().ok());
         entries.extend(code.map(|code| format!("exit code {code}")));
     }
-    for path in files(tree, &["cli/src", "operator/src"], ".rs")? {
+    for path in files(tree, &["cli", "operator/src"], ".rs")? {
         entries.extend(names(without_tests(&shell::read(&path)?)));
     }
     Ok(entries)

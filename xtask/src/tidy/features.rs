@@ -4,9 +4,12 @@ use super::Finding;
 use super::deps::packages;
 use anyhow::Result;
 use quorate_support::shell;
+use serde_json::Value;
 use std::collections::BTreeSet;
 
 const HACK: &str = "workspace-hack";
+/// The crates without the hack. `quorate-raft` has no dependency whose build it could share.
+const WITHOUT_HACK: [&str; 2] = [HACK, "quorate-raft"];
 /// The crate that may be built twice, because only the code generator enables some of its features.
 const BUILT_TWICE: &str = "prost-reflect ";
 const TEST_FEATURES: [&str; 3] = ["sim", "marks", "testing"];
@@ -29,7 +32,8 @@ pub fn are_unified() -> Result<Vec<Finding>> {
             ));
         }
     }
-    for package in packages()?.iter().filter(|package| package["name"] != HACK) {
+    let needs_hack = |package: &&Value| WITHOUT_HACK.iter().all(|name| package["name"] != *name);
+    for package in packages()?.iter().filter(needs_hack) {
         let mut dependencies = package["dependencies"].as_array().into_iter().flatten();
         if !dependencies.any(|dependency| dependency["name"] == HACK && dependency["kind"] == "dev")
         {

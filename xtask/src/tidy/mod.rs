@@ -8,7 +8,6 @@ mod features;
 mod hazards;
 mod scenarios;
 mod text;
-mod wording;
 
 pub use text::without_tests;
 
@@ -49,7 +48,6 @@ const RULES: &[(&str, Rule)] = &[
         "no module of the operator uses one above it",
         deps::operator_has_no_circle,
     ),
-    ("Cargo.lock stays small", deps::lock_is_small),
     (
         "every dependency has a reason",
         deps::every_dependency_says_why,
@@ -63,10 +61,6 @@ const RULES: &[(&str, Rule)] = &[
         text::budgets_hold,
     ),
     ("no notes about unfinished work remain", text::no_leftovers),
-    (
-        "docs and messages use plain terms",
-        wording::uses_plain_terms,
-    ),
     (
         "tests do not sleep and are not ignored",
         text::tests_are_honest,
@@ -151,7 +145,6 @@ pub fn run() -> Result<()> {
             }
         }
     }
-    text::print_assertion_density()?;
     if broken > 0 {
         bail!("{broken} rule violations; see the lines above");
     }

@@ -192,31 +192,6 @@ pub fn scripts_open_with_a_sentence() -> Result<Vec<Finding>> {
     Ok(found)
 }
 
-/// Prints the number of assertions per thousand lines in `raft` and `storage`, for information.
-pub fn print_assertion_density() -> Result<()> {
-    for folder in ["raft/src", "node/storage/src"] {
-        let mut lines = 0_usize;
-        let mut assertions = 0_usize;
-        for path in shell::files(folder, ".rs")? {
-            let text = shell::read(&path)?;
-            for line in without_tests(&text).lines() {
-                let code = line.trim_start();
-                if code.is_empty() || code.starts_with("//") {
-                    continue;
-                }
-                lines += 1;
-                assertions += usize::from(code.starts_with("assert") || code.contains(".expect("));
-            }
-        }
-        if let Some(density) = (assertions * 1000_usize).checked_div(lines) {
-            println!(
-                "tidy: {folder}: {assertions} assertions in {lines} lines, {density} per thousand"
-            );
-        }
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

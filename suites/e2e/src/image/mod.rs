@@ -1,15 +1,13 @@
 //! `cargo xtask image`: builds the container image without a registry or a container runtime. It
 //! has the same contents as the image from the repository's `Dockerfile`.
 //!
-//! A test compares the `Dockerfile` with the constants here. The binary is linked statically
-//! against glibc, so the image needs no base. The same binary and CA roots produce identical bytes.
+//! `cargo xtask packages` compares the two images. The binary is linked statically against glibc,
+//! so the image needs no base. The same binary and CA roots produce identical bytes.
 //!
 //! `--profile tests` builds an image in seconds from the test binary and its libraries. It is meant
 //! for repeated scenario runs, not for users.
 
 pub mod archive;
-#[cfg(test)]
-mod dockerfile;
 mod libraries;
 mod roots;
 
@@ -26,7 +24,7 @@ pub const USER: &str = "65532:65532";
 const USER_ID: u64 = 65532;
 pub const PROGRAM: &str = "/usr/local/bin/quorate";
 /// A link to the binary, which behaves as etcd when it is invoked by this name.
-pub const ETCD_LINK: &str = "/usr/local/bin/etcd";
+const ETCD_LINK: &str = "/usr/local/bin/etcd";
 /// The directories of the user. A new Docker volume gets the owner of its mount point.
 const DATA_DIRS: [&str; 3] = ["/etcd-data", WORKING_DIR, "/var/lib/quorate"];
 /// The working directory of etcd's image, in which a member without `--data-dir` stores its data.
@@ -34,7 +32,7 @@ const WORKING_DIR: &str = "/var/lib/etcd";
 /// Lets `kubectl exec POD -- quorate status` find the binary.
 pub const PATH_VARIABLE: &str = "PATH=/usr/local/bin";
 /// Client, peer, admin and metrics port.
-pub const PORTS: &[u16] = &[2379, 2380, 2381, METRICS_PORT];
+const PORTS: &[u16] = &[2379, 2380, 2381, METRICS_PORT];
 /// The port on which members serve health checks and metrics without TLS.
 pub const METRICS_PORT: u16 = 2382;
 /// The image's repository name; the tag is the version.
@@ -44,7 +42,7 @@ const PASSWD: &str = "quorate:x:65532:65532:quorate:/:/sbin/nologin\n";
 const GROUP: &str = "quorate:x:65532:\n";
 
 /// Labels that do not depend on the build.
-pub const LABELS: &[(&str, &str)] = &[
+const LABELS: &[(&str, &str)] = &[
     ("org.opencontainers.image.title", "quorate"),
     (
         "org.opencontainers.image.description",

@@ -9,13 +9,13 @@ use quorate_support::{packages, shell};
 use std::path::Path;
 
 /// The Debian package with Mozilla's roots.
-pub const PACKAGE: &str = "ca-certificates";
+const PACKAGE: &str = "ca-certificates";
 /// The directory in which Debian's package installs the CA roots, one per file.
-pub const SOURCE: &str = "/usr/share/ca-certificates/mozilla";
+const SOURCE: &str = "/usr/share/ca-certificates/mozilla";
 /// Where a member looks for the system's roots.
-pub const BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
+const BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// The license notice of the roots, in the package and in the image.
-pub const NOTICE: &str = "/usr/share/doc/ca-certificates/copyright";
+const NOTICE: &str = "/usr/share/doc/ca-certificates/copyright";
 /// Names a directory to use instead of [`SOURCE`], on a system without the package.
 const VARIABLE: &str = "QUORATE_CA_ROOTS";
 

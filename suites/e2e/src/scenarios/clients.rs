@@ -11,7 +11,7 @@ use std::io::{BufRead, BufReader, Lines, Write};
 use std::path::Path;
 use std::process::{ChildStdout, Command, Stdio};
 
-/// The pings and the TTL of `docs/kubernetes/connect.md`, and the time to recover that it promises.
+/// The pings and the TTL of `docs/install.md`, and the time to recover that it promises.
 const DOCUMENTED: [&str; 3] = ["--pings=10s", "--lease-ttl=30", "--grace=20s"];
 
 /// How the clients are configured.

@@ -1,5 +1,4 @@
-//! Runs the examples of `deploy/keyspaces`, as docs/kubernetes/keyspaces-on-kubernetes.md describes
-//! them.
+//! Runs the examples of `deploy/keyspaces`, as docs/keyspaces.md describes them.
 
 use super::Kube;
 use super::cluster::{CONVERGED_MAX, Cluster, condition};

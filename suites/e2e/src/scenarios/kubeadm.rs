@@ -1,4 +1,4 @@
-//! Follows `docs/start/kubeadm.md`: replaces etcd in kubeadm's static pod with Quorate, either
+//! Follows `docs/kubeadm.md`: replaces etcd in kubeadm's static pod with Quorate, either
 //! live, or with an outage and back again, twice.
 //!
 //! The scenario uses a separate Kubernetes cluster, whose API server is a process and not a pod.
@@ -18,7 +18,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::time::Duration;
 
-const GUIDE: &str = "docs/start/kubeadm.md";
+const GUIDE: &str = "docs/kubeadm.md";
 const STEP_MAX: Duration = Duration::from_secs(300);
 const KINDS: &str = "namespaces,nodes,secrets,configmaps,serviceaccounts,deployments,replicasets,\
     services,clusterroles";

@@ -15,20 +15,15 @@ use std::process::Command;
 
 const PAGES: &[&str] = &[
     "docs/backup.md",
-    "docs/kubernetes/connect.md",
     "docs/install.md",
+    "docs/monitoring.md",
     "docs/reference/labels.md",
-    "docs/kubernetes/lifecycle.md",
-    "docs/operations/monitoring.md",
-    "docs/concepts/operator-on-kubernetes.md",
-    "docs/operations/quorum-loss.md",
-    "docs/kubernetes/replace-member.md",
     "docs/runbook.md",
-    "docs/kubernetes/scale.md",
-    "docs/operations/tls.md",
+    "docs/security.md",
+    "docs/standby.md",
+    "docs/storage.md",
     "docs/troubleshooting.md",
     "docs/upgrades.md",
-    "docs/operations/users.md",
 ];
 /// The clusters that the pages refer to, and their namespace.
 const CLUSTERS: &[&str] = &["demo", "orders", "example"];
@@ -43,8 +38,12 @@ const CHANGES: &[&str] = &[
 ];
 /// The read-only kubectl subcommands that exit without user input.
 const LOOKS: &[&str] = &["describe", "get"];
-/// Documented commands to skip, because they need a running member or conflict with the chart.
+/// Documented commands to skip, because they need a running member or other objects, or conflict
+/// with the chart.
 const ELSEWHERE: &[&str] = &[
+    " pv ",
+    "=$id",
+    "annotate --overwrite pvc",
     "deploy/install.yaml",
     "describe pod",
     "describe pvc",
@@ -115,7 +114,9 @@ fn to_try(command: &str, node: &str) -> Option<String> {
     let command = command.split("  #").next().unwrap_or(command).trim();
     let command = command.trim_end_matches('&').trim_end();
     let command = command.trim_end_matches(" -w").trim_end_matches(" --watch");
-    let command = command.replace("NODE", node);
+    let command = command
+        .replace("NODE", node)
+        .replace("-n shop", &format!("-n {NAMESPACE}"));
     if ELSEWHERE.iter().any(|words| command.contains(words)) {
         return None;
     }

@@ -1,4 +1,4 @@
-//! Restores a cluster that hosts keyspaces, following `docs/kubernetes/keyspaces-on-kubernetes.md`.
+//! Restores a cluster that hosts keyspaces, following `docs/keyspaces.md`.
 
 use super::Kube;
 use super::backup::Setup;

@@ -1,4 +1,4 @@
-//! Tests the users that `deploy/examples/users.yaml` declares, as in `docs/operations/users.md`.
+//! Tests the users that `deploy/examples/users.yaml` declares, as in `docs/security.md`.
 
 use super::Kube;
 use super::cluster::{CONVERGED_MAX, Cluster, condition};

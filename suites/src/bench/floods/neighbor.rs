@@ -52,7 +52,7 @@ pub fn run(stage: &Stage, generator: &Generator, report: &mut Report) -> Result<
             let p99 = |rounds| column(rounds, |round| round.p99_ms);
             let ratio = Ratio::of(&p99(&ours), &p99(&theirs));
             report.judge(&name, "the quiet client's p99", ratio, p99_goal(flood));
-            report.add(Table::Floods, flood.title(), cells(&ours, &theirs), None);
+            report.add(Table::Floods, flood.title(), cells(&ours, &theirs));
         }
     }
     Ok(())

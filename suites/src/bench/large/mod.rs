@@ -62,7 +62,7 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         let zones = Zones::start(stage, which, ROUND_TRIP)?;
         let outcome = measure(stage, &zones, outcomes.get(usize::from(ETCD)));
         let outcome = outcome.with_context(|| row.clone())?;
-        report.add(Table::Large, &row, outcome.cells(), None);
+        report.add(Table::Large, &row, outcome.cells());
         outcomes.push(outcome);
     }
 

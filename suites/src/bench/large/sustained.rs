@@ -99,12 +99,7 @@ fn check(name: &str, step: Step, goal_ms: f64, report: &mut Report) {
 
 fn add_row(name: &str, step: Step, report: &mut Report) {
     let cells = [step.completed, step.p99_ms, step.failures + step.expired];
-    report.add(
-        Table::Sustained,
-        name,
-        cells.map(|it| number(it, 0)).into(),
-        None,
-    );
+    report.add(Table::Sustained, name, cells.map(|it| number(it, 0)).into());
 }
 
 fn back_up(stage: &Stage, cluster: &Cluster) -> Result<()> {

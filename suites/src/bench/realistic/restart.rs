@@ -42,7 +42,7 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         let ratio = Ratio::of(ours, theirs);
         let cells = vec![pair(median(ours), median(theirs), 2), ratio.to_string()];
         report.judge(title, "the time", ratio, BELOW_ETCD);
-        report.add(Table::Restart, title, cells, Some(ratio));
+        report.add(Table::Restart, title, cells);
     }
     Ok(())
 }

@@ -162,7 +162,7 @@ fn trial(stage: &Stage, shape: &Shape, report: &mut Report) -> Result<()> {
             pair(small.p99_ms, large.p99_ms, 1),
             pair(small.usual_p99_ms, large.usual_p99_ms, 1),
         ];
-        report.add(Table::Size, &title, cells, None);
+        report.add(Table::Size, &title, cells);
     }
     Ok(())
 }

@@ -35,7 +35,7 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     {
         let growth = large[at] / small[at];
         let cells = vec![pair(small[at], large[at], 1), number(growth, 1)];
-        report.add(Table::Pods, name, cells, None);
+        report.add(Table::Pods, name, cells);
         report.missed.extend(above(
             &format!("{TITLE}: the growth of the {name}"),
             growth,

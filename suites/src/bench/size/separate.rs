@@ -63,7 +63,6 @@ fn trial(stage: &Stage, memory: &Path, shape: &Shape, report: &mut Report) -> Re
             Table::Background,
             &title,
             cells.map(|it| number(it, 1)).into(),
-            None,
         );
     }
     Ok(())
