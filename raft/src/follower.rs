@@ -178,7 +178,7 @@ pub(crate) fn send_receipt(common: &Common, out: &mut Output) {
     }
 }
 
-/// Reports the progress of our repair to the leader, in response to any append or heartbeat.
+/// Reports the progress of our repair, in response to an append, a heartbeat or a snapshot.
 fn answer_repairing(
     common: &Common,
     from: MemberId,
@@ -212,7 +212,7 @@ pub(crate) fn store(common: &mut Common, entries: Vec<Entry>, out: &mut Output) 
             continue;
         }
 
-        // We have a different entry at this index. The leader's log replaces it and all later ones.
+        // We have a different entry at this index, so discard it and all later ones.
         if index <= common.log.last().index {
             assert!(
                 index > common.commit(),
@@ -266,7 +266,8 @@ fn committed(common: &mut Common, last: EntryId) {
     }
 }
 
-/// Learns the commit index from a heartbeat, and confirms the sender's leadership.
+/// Learns the commit index from a heartbeat, and confirms the sender's leadership. A member under
+/// repair only reports its progress.
 fn heartbeat(common: &mut Common, from: MemberId, commit: LogIndex, round: u64, out: &mut Output) {
     if let Some(repair) = common.repair {
         // The heartbeat's commit index relies on acknowledgments of entries that we may have lost.

@@ -129,7 +129,8 @@ impl Leader {
             self.begin_round(common, out);
         }
 
-        // An outgoing leader may have found no successor yet, or its transfer may have timed out.
+        // A leader that a joint change removes may have found no successor yet, or its transfer may
+        // have timed out.
         self.leave_joint(common, out)
     }
 
@@ -196,6 +197,7 @@ impl Leader {
     }
 
     /// Commits the entries that a quorum has, then resumes the work that was waiting for a commit.
+    /// That can append the entry that leaves a joint membership, or make us step down.
     pub fn advance(&mut self, common: &mut Common, out: &mut Output) -> Turn {
         let raised = self.raise_commit(common);
         // A completed local write can shrink the tail even if it commits nothing.
@@ -204,13 +206,13 @@ impl Leader {
             return Turn::Stay;
         }
 
-        // The membership comes last, because it may end our leadership.
         self.replicate_to_all(common, out);
         self.begin_waiting_reads(common, out);
         self.membership_committed(common, out)
     }
 
-    /// Commits up to the last entry that is durable on a quorum. Returns whether the index rose.
+    /// Commits up to the last entry that is durable on a quorum, if that entry is of our term.
+    /// Returns whether the commit index rose.
     fn raise_commit(&self, common: &mut Common) -> bool {
         let held = |id| self.held_by(common, id).0;
         let index = LogIndex(quorum::reached(common.log.membership(), held));
@@ -297,7 +299,7 @@ impl Leader {
         peer.answers();
         peer.round = peer.round.max(round);
         peer.is_prompt |= is_prompt;
-        // A voter under repair responds with round 0, so that we do not step down without it.
+        // A member under repair that can still vote sends round 0, to keep us from stepping down.
         if round == 0 {
             peer.support_ticks = common.config.election_ticks;
         }

@@ -35,6 +35,7 @@ pub(crate) enum Role {
     Leader(Leader),
 }
 
+/// The role transition that a handler requests. It takes effect only in `Node::finish`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub(crate) enum Turn {

@@ -76,8 +76,8 @@ impl Common {
 }
 
 impl Node {
-    /// Stores offered entries if this member has no leader, can campaign, and has an older log than
-    /// the one that they are from.
+    /// Stores offered entries from a log that ends at `end`, which may replace uncommitted entries
+    /// and raise our term. An offer that this member cannot use is dropped without a response.
     pub(crate) fn handle_offer(
         &mut self,
         prev: EntryId,
@@ -113,7 +113,7 @@ impl Node {
         }
         follower::store(common, entries, out);
 
-        // End any pre-vote, because its requests named the previous end of our log.
+        // This ends any pre-vote. The next one will name the new end of our log.
         Turn::Follow(RoleChange::Lost)
     }
 }

@@ -245,7 +245,7 @@ pub struct PeerStatus {
     pub silent_ticks: Option<u32>,
     /// Whether replication to the member is paused until a snapshot transfer completes.
     pub snapshotting: bool,
-    /// Whether the member is under repair ([`crate::Repair`]). If so, it cannot vote and `matched`
-    /// stays 0.
+    /// Whether the member is under repair ([`crate::Repair`]). If so, it cannot campaign and
+    /// `matched` stays 0.
     pub repairing: bool,
 }

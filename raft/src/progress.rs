@@ -273,7 +273,8 @@ impl Progress {
     }
 
     /// Records that the peer has lost entries and that its log may match ours before `next`. Its
-    /// earlier acknowledgments no longer count. Returns whether entries can be sent to it.
+    /// earlier acknowledgments no longer count. Returns `true` if probing restarts at `next`, and
+    /// `false` if a suitable probe or snapshot is already in flight.
     pub fn repairs_from(
         &mut self,
         next: LogIndex,

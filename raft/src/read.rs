@@ -61,7 +61,7 @@ impl Leader {
     }
 
     /// Handles a follower's read. Its request confirms our term, so no heartbeat round is needed if
-    /// the two of us form a quorum.
+    /// the two of us form a quorum and an entry of our term is committed.
     pub fn remote_read(
         &mut self,
         common: &mut Common,

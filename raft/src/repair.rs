@@ -134,7 +134,7 @@ impl Common {
             return Some(prev);
         }
 
-        // In the remaining case, committed entries have replaced or overtaken the lost ones.
+        // Either the lost entries are back, or committed entries have replaced or overtaken them.
         self.repair.as_mut()?.restored = Some(end.index);
         None
     }
@@ -200,7 +200,8 @@ impl Common {
         })
     }
 
-    /// Handles a peer's response to the fetch of the entry at `last`.
+    /// Handles a peer's response to the fetch of the entry at `last`, and restores the log if no
+    /// entry is missing any longer.
     pub fn fetched(
         &mut self,
         from: MemberId,

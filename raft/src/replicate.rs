@@ -10,7 +10,7 @@
 //!
 //! Entries that are only on disk take the same path, after the driver has read them.
 //!
-//! This module does not count quorums. The caller advances the commit index afterward.
+//! This module does not count quorums. It calls `Leader::advance` when a peer has more entries.
 
 use crate::common::{Common, Need};
 use crate::leader::Leader;
@@ -52,7 +52,7 @@ impl Leader {
                 peer.repeats_probe(&common.config);
                 send_next(common, to, peer, 1, out);
             }
-            // An empty append after the window makes the peer acknowledge or reject all of it.
+            // The peer accepts an empty append after the window only if it has the whole window.
             Flow::Replicate if peer.awaits_answers() => {
                 mark!(
                     "append: a full window is lost",
@@ -99,7 +99,7 @@ impl Leader {
                     Turn::Stay
                 };
 
-                // If the commit has completed our own removal, we are about to step down.
+                // Send nothing more if the commit has completed our own removal.
                 if turn == Turn::Stay {
                     self.replicate(common, from, out);
                     self.maybe_hand_over(common, from, out);
@@ -221,7 +221,7 @@ impl Leader {
         replicate(common, to, peer, out);
     }
 
-    /// Stops sending to a peer whose appends in flight may be lost, until it responds again.
+    /// Pauses appends to a peer whose appends in flight may be lost, until it responds again.
     pub fn connection_lost(&mut self, to: MemberId) {
         if let Some(peer) = self.peers.get_mut(&to)
             && peer.flow == Flow::Replicate
@@ -238,7 +238,8 @@ impl Leader {
     }
 }
 
-/// Sends `to` what its window allows, and a newer commit index. Returns whether anything was sent.
+/// Sends `to` what its window allows, and a newer commit index. Returns whether anything was sent,
+/// or was requested from the driver: entries from the disk, or a snapshot.
 fn replicate(common: &Common, to: MemberId, peer: &mut Progress, out: &mut Output) -> bool {
     let last = sendable(common, to);
     let mut sent = false;
@@ -252,7 +253,7 @@ fn replicate(common: &Common, to: MemberId, peer: &mut Progress, out: &mut Outpu
         sent = true;
     }
 
-    // No further append will carry the commit index to a peer that was sent everything.
+    // A peer that was sent everything would otherwise wait for the next append or heartbeat.
     let has_new_commit = common.commit().min(peer.next.previous()) > peer.commit_sent;
     if peer.flow == Flow::Replicate && peer.next > last && has_new_commit {
         announce_commit(common, to, peer, out);

@@ -11,8 +11,9 @@ use crate::output::{Notice, Output, Refusal, RoleChange, RoleKind};
 use crate::types::{MemberId, Term};
 
 impl Node {
-    /// Applies the term rules that all roles share (thesis §3.3). Returns whether the current role
-    /// should handle the message.
+    /// Applies the term rules that all roles share (thesis §3.3). This may adopt a higher term,
+    /// follow the sender as leader, or reject an outdated request. Returns whether the role that
+    /// results should handle the message.
     pub(crate) fn accept_term(&mut self, envelope: &Envelope, out: &mut Output) -> bool {
         let Envelope {
             from,

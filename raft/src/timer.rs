@@ -50,6 +50,7 @@ impl Timer {
         self.limit = limit(config, term, self.attempt);
     }
 
+    /// Counts one tick, and returns whether the timeout has passed.
     pub fn tick(&mut self) -> bool {
         self.elapsed = self.elapsed.saturating_add(1);
         self.elapsed >= self.limit

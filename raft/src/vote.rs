@@ -59,7 +59,7 @@ impl Common {
             out.notices.push(Notice::VoteRefused { candidate, why });
         }
 
-        // We reject this candidate but cannot lead in its place, so send it the entries it lacks.
+        // If its log is behind ours and we cannot lead in its place, send it the entries it lacks.
         if matches!(refusal, Some(Refusal::LogBehind { .. })) && !self.may_campaign() {
             self.offer(candidate, last, out);
         }
