@@ -109,7 +109,7 @@ fn read_batches(
         }
     };
 
-    // An invalid frame may be a torn write, unless the frames after it prove that it was synced.
+    // The frames after an invalid one may prove that it was synced, which rules out a torn write.
     let position = scanner.position();
     if defect.is_some() {
         tail.torn_at = Some(position);

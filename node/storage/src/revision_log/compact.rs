@@ -145,6 +145,7 @@ impl Compactor {
         }
 
         // The sealed segments must remain a complete state without the active one (`replay.rs`).
+        // If a seal is needed for that, this call also requests it.
         if self.shared.waits_for_seal(run.superseding) {
             return Ok(Compacted::Waiting);
         }
@@ -197,6 +198,7 @@ impl Compactor {
     }
 
     /// Chooses the segments to rewrite, and creates the output file. A repair takes precedence.
+    /// A check that makes a rewrite unnecessary also returns `Worked`, but starts no run.
     fn begin(&mut self, index: &KeyIndex<'_>) -> Result<Compacted, Error> {
         let manifest = self.shared.manifest.lock().clone();
         let mut sealed = manifest.sealed().iter().enumerate();

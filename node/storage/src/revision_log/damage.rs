@@ -187,8 +187,8 @@ impl LogReader {
         needs
     }
 
-    /// Surveys a damaged segment, unless its last survey needs no more values. Returns `None` if
-    /// the file cannot be opened, or if the survey cannot account for every record.
+    /// Surveys a damaged segment and stores the result, unless its last survey needs no more
+    /// values. Returns `None` if the file cannot be opened, or a record cannot be accounted for.
     fn survey_again(&self, listed: &Listed) -> Option<Arc<Survey>> {
         let shared = &self.shared;
         let earlier = shared.damage.survey(listed.id);

@@ -45,7 +45,8 @@ impl LogReader {
 
 impl Defragmentation {
     /// Returns the remaining work, given the revision up to which the key index is pruned. May
-    /// block on disk I/O.
+    /// block on disk I/O. `can_mark` is whether the caller can get another batch applied. If not,
+    /// only [`Pending::Rewrite`] is reported, so `None` does not mean that all work is done.
     pub fn pending(&self, pruned: u64, can_mark: bool) -> Option<Pending> {
         let shared = &self.shared;
         let _pin = LogReader::new(Arc::clone(&self.shared)).pin();

@@ -276,6 +276,7 @@ impl RevisionLog {
     }
 
     /// Ends an apply batch, even an empty one. Recovery discards any batch that was not ended.
+    /// Without any I/O, this queues the batch for the flusher, and may start a new segment.
     ///
     /// # Panics
     /// If `mark` has a lower index than the previous one. The state machine never moves backward.

@@ -82,7 +82,8 @@ struct Part {
 
 impl SnapshotReceiver {
     /// Starts to receive the snapshot with this manifest. Reuses chunks from earlier attempts that
-    /// had the same segments. `dir` is the directory of the log, which may stay open.
+    /// had the same segments, and deletes the rest. `dir` is the directory of the log, which may
+    /// stay open.
     ///
     /// # Errors
     /// [`Error::SnapshotRefused`] if the manifest is damaged or of a newer version, or the snapshot
@@ -465,6 +466,7 @@ fn part_name(nonce: u64) -> String {
 
 /// Prepares the file for an incoming segment. It is a hard link if this member's log has the same
 /// segment. Otherwise it is the partial file from an earlier transfer, or a new empty file.
+/// With `is_verified`, a linked segment is trusted without being read.
 fn find_part(
     disk: &dyn Disk,
     dir: &str,

@@ -226,7 +226,7 @@ impl Examined {
         let disk = &*self.disk;
         let dir = self.dir.as_str();
 
-        // Limit the segment size on a small disk. Only later writes and rewrites use this limit.
+        // Limit the size of new segments on a small disk.
         let space = disk.space().map_err(Error::read(dir))?;
         let bytes_max = segment_bytes_max(space.total_bytes);
         self.options.segment_bytes = self.options.segment_bytes.min(bytes_max);

@@ -93,6 +93,7 @@ impl Run {
     }
 
     /// Reads about `budget_bytes` of input, and copies the records that must be kept.
+    /// They may stay in the output buffer until [`Self::seal`].
     pub fn copy(
         &mut self,
         shared: &Shared,
@@ -130,7 +131,8 @@ impl Run {
             self.mark = survey.last_mark.or(self.mark);
         }
 
-        // Any compaction so far may have made a dropped record obsolete.
+        // Any compaction so far may have made a dropped record obsolete. If one is not sealed yet,
+        // the swap must wait for the seal of the segment that is being appended to.
         let view = shared.view.read();
         let progress = shared.progress.lock();
         if !self.keeps_all && progress.sealed_compaction < progress.appended_compaction {
@@ -158,7 +160,7 @@ impl Run {
         let is_complete = body.len() == header.body_len as usize;
         self.keeps_all &= is_complete;
 
-        // `None` drops the record, and `Some(true)` keeps it only to supersede older ones.
+        // `None` drops the record. `Some` keeps it, and holds the value for `Kept::hides`.
         let keep = match record {
             // A repair drops only what it must, so that it rarely has to wait for a seal.
             _ if self.survey.is_some() && is_complete => Some(false),
@@ -269,7 +271,7 @@ impl Run {
         let opened = Opened::new(file.as_ref(), path, *id, *nonce);
         let trailer = segment::sealed_trailer(&opened, len)?;
 
-        // The new index lists the kept records in order, which pairs each with its old location.
+        // The new footer has the same order as `kept`, which gives each record its old location.
         let mut kept = self.kept.iter();
         seal::visit_index(&opened, &trailer, &mut |record, to| {
             let Kept { from, hides } = *kept.next().expect("the index has an entry per record");

@@ -235,6 +235,7 @@ impl Snapshotter {
 
     fn create(&self, meta: impl FnOnce(&AppliedMark) -> Vec<u8>) -> Result<Snapshot, Error> {
         let shared = &self.shared;
+        // No segment gets this number. It only makes the directory name unique.
         let number = shared.allocate_segment();
         let dir = Directory {
             shared: Arc::clone(shared),
