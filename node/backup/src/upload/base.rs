@@ -25,6 +25,8 @@ const LOG_PAUSE: Duration = Duration::from_millis(60);
 pub(super) type Progress<'a> = &'a dyn Fn(u64, u64);
 
 /// Uploads a base snapshot for `timeline`. The upload continues if the member loses leadership.
+/// It fails with `Interrupted` if the cluster has moved to another timeline. A failure leaves the
+/// uploaded parts in the archive.
 pub(super) fn upload_base(
     shared: &Shared,
     archive: &Archive,

@@ -17,6 +17,7 @@ const BASE_RETRY_MS_MAX: u64 = 300_000;
 
 impl Uploader {
     /// Starts a base upload if one is due. A follower uploads a base only on a client's request.
+    /// After a successful upload, the same thread deletes the archive's expired objects.
     pub fn start_base(
         &mut self,
         archive: Archive,
@@ -29,7 +30,8 @@ impl Uploader {
         let key = archive.keys.writing_id();
         let unix_ms = shared.handle.time().unix_ms;
 
-        // A missing base is required. One that only replaces an outdated base can wait.
+        // A base is required unless the newest one has the current key and the requested index. One
+        // that only replaces an outdated base can wait.
         let is_due = |own: &Frontier| {
             let is_outdated = own.is_base_outdated(unix_ms, quota_bytes, &shared.tuning);
             (self.leads || signals.base_index > 0) && !own.has_base(key, signals.base_index)

@@ -84,8 +84,8 @@ fn read(
             }
             Fed::Mark(place) => {
                 let index = place.mark.applied.index.0;
-                // At each batch boundary, the records must add up to its digest. The archive's end
-                // must be found at or before its index, and new records must lead to a later index.
+                // The records must add up to each boundary's digest. The digest of `end` must have
+                // matched by the time its index is reached. New records need a later index.
                 is_intact = digest.0 == place.mark.digest
                     && (has_joined || index < end.position.index)
                     && (records.is_empty() || index > end.position.index);
@@ -122,7 +122,8 @@ pub(super) enum Relation {
     Differs,
 }
 
-/// Checks whether this member's revision log has the digest of `position` at its index.
+/// Checks whether this member's revision log has the digest of `position` at its index. A position
+/// after the durable end of the log counts as `Differs`.
 pub(super) fn relation(log: &LogReader, position: Position) -> Result<Relation, Error> {
     if log.durable().0.applied.index.0 < position.index {
         return Ok(Relation::Differs);

@@ -51,13 +51,13 @@ impl Uploader {
             unix_ms: 0,
         };
 
-        // A restored cluster never appends to the timeline of its source.
+        // After a restore, the record still names the source's timeline, so start a new one.
         if let (Some(_), Some(revision)) = (record.timeline, record.restored) {
             return self.start(survey, &record, origin(Kind::Restored, revision), None);
         }
 
-        // The record names no timeline, or the archive has no log or base of it. It is a gap only
-        // if this leader has seen that timeline before.
+        // The record names no timeline, or the archive has no log or complete base of it. A gap is
+        // reported only if this leader was writing that timeline.
         let Some((listed, frontier)) =
             listed.and_then(|timeline| Some((timeline, Frontier::of(timeline, None)?)))
         else {
@@ -173,7 +173,8 @@ impl Uploader {
         Ok(None)
     }
 
-    /// Names a new timeline in the replicated state, and then starts it in the archive.
+    /// Names a new timeline in the replicated state, and then starts it in the archive. If the
+    /// read barrier in between fails, a later round does that. Like `begin`, it never returns true.
     fn start(
         &mut self,
         survey: &Survey<'_>,
@@ -183,7 +184,8 @@ impl Uploader {
     ) -> Result<bool, Error> {
         self.frontier = None;
 
-        // The name must sort after every known timeline, even if the clock has gone back.
+        // The name must sort after the parent and every timeline with data, even if the clock has
+        // gone back.
         let unix_ms = self.shared.handle.time().unix_ms;
         let listed = survey.catalog.timelines.iter().map(|it| it.name);
         let last_s = listed.chain(origin.parent).map(|it| it.started_s).max();
@@ -210,6 +212,7 @@ impl Uploader {
     }
 
     /// Writes a new timeline's origin and claims, and an empty log that marks its start position.
+    /// Returns false on success, which tells the caller of `join` to list the archive again.
     fn begin(
         &mut self,
         survey: &Survey<'_>,
@@ -230,9 +233,8 @@ impl Uploader {
         survey.archive.put_empty(&name, &self.shared.rng)?;
         tracing::info!(%timeline, revision = to.revision, "started a backup timeline");
 
-        // A new timeline cannot be restored without a base, so cancel any pause before the next
-        // one.
         self.place = None;
+        // A new timeline cannot be restored without a base, so cancel the pause after a failed one.
         self.next_base_ms = 0;
         self.publish(Frontier::new(timeline, to));
         Ok(false)

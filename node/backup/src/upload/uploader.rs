@@ -176,7 +176,8 @@ impl Uploader {
         wait_for(&mut pin!(barrier), BARRIER_TIMEOUT) == Some(Ok(()))
     }
 
-    /// Runs one round if it is due: an upload, or on a follower a check of the archive's end.
+    /// Runs one round if it is due. The leader uploads. A follower uploads if a client or a base
+    /// upload is waiting, and otherwise finds the archive's end.
     fn step(&mut self, signals: Signals) {
         let leads = self.shared.handle.status().role == Role::Leader;
         let now_ms = self.shared.now_ms();
@@ -217,7 +218,7 @@ impl Uploader {
             false => self.follow_archive(),
         };
 
-        // A leader that still needs a listing runs its next round without a pause.
+        // A leader that still needs a listing runs its next round at the next poll.
         let interval_ms = self.shared.settings.interval_ms;
         self.next_round_ms = now_ms
             + match result {
@@ -249,7 +250,7 @@ impl Uploader {
         state.log_problem = Some(problem);
         drop(state);
 
-        // Replicate when the archive fell behind, so that a later leader knows it too.
+        // Replicate the time at which the archive fell behind, so that a later leader knows it too.
         let lag_ms = self.shared.own_report().lag_ms;
         if lag_ms > 0 && self.shared.record().behind_ms.is_none() {
             let since_ms = self.shared.handle.time().unix_ms.saturating_sub(lag_ms);
@@ -326,7 +327,8 @@ impl Uploader {
         Ok(())
     }
 
-    /// Runs one round on the leader: uploads logs, lists the archive if needed, and starts a base.
+    /// Runs one round on the leader: uploads logs, and lists the archive and starts a base if they
+    /// are due. It also returns `Ok` if it leaves the work to a later round.
     fn lead(&mut self, signals: Signals, now_ms: u64) -> Result<(), Error> {
         self.shared.trusted_reader()?;
         let Some((writer, log)) = self.source.clone() else {
@@ -363,7 +365,8 @@ impl Uploader {
     }
 
     /// Lists the archive, which shows lost objects and other writers, and uploads what it lacks.
-    /// Returns false if this member could not confirm that it leads, or must list again.
+    /// It may start a new timeline. Returns whether the archive has caught up. With either result,
+    /// `next_survey_ms` is 0 if another listing is needed.
     fn survey(
         &mut self,
         archive: &Archive,
@@ -472,6 +475,8 @@ impl Uploader {
                 // Report success after each log, because catching up after an outage can take long.
                 self.note_success();
             }
+
+            // Publishing the frontier also releases the archived segments for compaction.
             self.place = Some(cut.next);
             self.publish(frontier);
             if !cut.is_full || frontier.end.position.index >= durable_index {
@@ -513,9 +518,9 @@ impl Uploader {
             return Ok(());
         };
 
-        // The leader may append at any time, so the frontier is not kept.
         self.pass_barrier(&log)?;
         let extended = self.extend_timeline();
+        // The leader may append at any time, so the frontier is not kept.
         self.frontier = None;
         extended?;
         if !signals.is_awaited {
