@@ -134,7 +134,8 @@ fn unused_stamp<'a>(facts: &Facts<'a>) -> Option<&'a Stamp> {
         .then_some(stamp)
 }
 
-/// Returns the first member's volume, or the next step toward creating it.
+/// Returns the first member's volume, or the next step toward creating it as `Ok(Err(step))`. The
+/// outer error is a reason to wait.
 fn first_volume<'a>(
     facts: &Facts<'a>,
     cluster_uuid: ClusterUuid,

@@ -16,8 +16,8 @@ use crate::ids::{Slot, VolumeUid};
 use crate::observed::{LifeState, NodeState, Origin, Seen, VolumeView};
 use crate::record::Copies;
 
-/// Records copies when it first finds them. From then on, it keeps the members stopped until the
-/// user adopts the copies or the finding is outdated.
+/// Records copies when it first finds them. From then on, it halts the plan until they are adopted
+/// or the finding is outdated. It also stops the members, unless `spec.paused` is set.
 pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     let Some(copies) = &facts.observed.record.copies else {
         let evidence = replaced_volumes(facts).or_else(|| fallen_revision(facts));

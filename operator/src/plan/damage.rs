@@ -40,7 +40,7 @@ pub(super) fn hold(facts: &Facts, step: &Step) -> Option<Note> {
         )
     });
 
-    // If no relevant member reports damage, `report` returns `None` and the step may run.
+    // The step may run, through the `?`, unless another member or this stale one reports damage.
     let message = format!(
         "The data of {} is kept, because it may have the only intact copy of a record. {}",
         facts.pod(slot),

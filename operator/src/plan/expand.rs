@@ -192,7 +192,7 @@ pub(super) fn ask(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
         return Decision::Pass;
     }
 
-    // A request is also lowered, if an earlier and larger size was never reached.
+    // A request above the desired size is lowered, but only while the capacity is below that size.
     let wanted = facts.desired.storage_bytes;
     let is_due = |volume: &&SizedVolume| !volume.is_done(wanted) && volume.requested != wanted;
     let too_small = volumes.iter().find(is_due);

@@ -8,6 +8,7 @@ use crate::observed::Seen;
 use crate::record::{Hibernate, Operation, OperationKind};
 
 /// Starts hibernation. It needs no quorum, because it changes neither membership nor data (H69).
+/// Its intent overwrites any operation in progress that [`may_interrupt`] allows it to drop.
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let record = &facts.observed.record;
     let (Seen::Known(slots), Seen::Known(volumes)) =

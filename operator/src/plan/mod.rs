@@ -135,8 +135,8 @@ const fn rule(
 /// running (`slots`, `restart`) never wait for an operation, because the operation may itself be
 /// waiting for a dead voter.
 ///
-/// A rule's position matters in two ways: its step takes precedence over those of later rules, and
-/// while it waits, later rules with `RunWhen::Idle` are skipped.
+/// A rule without a step can still block later rules. `Wait` skips those with `RunWhen::Idle`,
+/// `Conflict` also skips those with `RunWhen::Waiting`, and `Halt` skips all of them.
 const RULES: &[Rule] = &[
     // Precedes `identity` and `paused`, so that neither blocks a deletion. It halts the plan while
     // it waits for the pods to stop, so that no later rule recreates them.
@@ -177,7 +177,7 @@ const RULES: &[Rule] = &[
     // Precedes `scale-up`, `update` and `volumes`. Their operations abort in favor of a
     // replacement, and would otherwise start again before it.
     rule("replace", RunWhen::Idle, replace::decide),
-    // Precedes `scale-up`, which waits while there is a learner and would block its promotion.
+    // Precedes `scale-up`, which can wait because of a learner and would block its promotion.
     rule("promote", RunWhen::Idle, scale_up::promote),
     rule("hibernate", RunWhen::Waiting, hibernate::decide),
     // Voters in excess of `spec.replicas` are removed first. Any other voter with too high an
@@ -186,7 +186,7 @@ const RULES: &[Rule] = &[
     rule("scale-up", RunWhen::Idle, scale_up::decide),
     rule("scale-down", RunWhen::Idle, scale_down::decide_out_of_range),
     // Follows `scale-down`, in favor of which an update can abort. Follows `scale-up`, so that
-    // members are added before any is stopped.
+    // members are added before any is stopped, unless the last attempt to add one has failed.
     rule("update", RunWhen::Idle, update::decide),
     rule("storage-class", RunWhen::Idle, storage_class::decide),
     rule("volumes", RunWhen::Idle, expand::decide),

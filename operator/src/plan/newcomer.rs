@@ -330,6 +330,7 @@ fn undo(facts: &Facts, arrival: &Arrival, verdicts: &mut Vec<Verdict>) -> Decisi
 }
 
 /// Removes a former member's pod and then its volume, unless a member has a higher ordinal.
+/// Returns `Pass` when nothing is left to do. The policy `Retain` keeps the volume.
 pub(super) fn vacate(facts: &Facts, slot: Slot, member: MemberId, reason: Reason) -> Decision {
     let wait = |message: String| Decision::Wait(note(reason, message));
     let (Some(bound), Seen::Known(slots)) = (facts.bound(), &facts.observed.slots) else {

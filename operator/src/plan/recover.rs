@@ -325,7 +325,8 @@ fn finish(facts: &Facts, recovery: &Recovery, view: &MembershipView) -> Decision
     }))
 }
 
-/// Restarts the pods that predate the recovery. The surviving member stops after all the others.
+/// Restarts the pods that predate the recovery. The surviving member stops after all the others,
+/// and waits for them to terminate unless `force` is set. Returns `None` once the epoch may start.
 fn restart_old_pods(facts: &Facts, recovery: &Recovery) -> Option<Decision> {
     let Seen::Known(slots) = &facts.observed.slots else {
         return Some(wait(

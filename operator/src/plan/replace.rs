@@ -147,7 +147,8 @@ fn is_wanted(facts: &Facts, lost: &Evidence) -> bool {
     lost.slot.0 < facts.desired.replicas && facts.voters.contains(&lost.member)
 }
 
-/// Starts replacing the first lost member that is still wanted.
+/// Starts replacing the first lost member that is still wanted. If `spec.repair` allows only a
+/// report, the rule waits, which also blocks scaling and rolling updates.
 pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     if !facts.observed.record.is_bootstrapped() || facts.operation().is_some() {
         return Decision::Pass;
@@ -235,6 +236,7 @@ pub(super) fn resume(
 }
 
 /// Rechecks that the member is lost and that removing it is safe, then irreversibly removes it.
+/// A healthy member also counts as lost if it may move to another StorageClass.
 fn remove(
     facts: &Facts,
     operation: &Operation,

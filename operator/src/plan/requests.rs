@@ -11,7 +11,8 @@ use super::{Decision, Facts, Step, Verdict};
 use crate::desired::{Asks, Once, ReplaceRequest};
 use crate::ids::{MemberId, Slot};
 
-/// Records the result of a finished request. A later pass then removes its annotation.
+/// Records the result of a finished request. A later pass then removes its annotation, unless that
+/// is in the user's manifest file.
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     for request in &facts.desired.once {
         if is_recorded(facts, request) {

@@ -142,8 +142,8 @@ fn give_way(facts: &Facts, operation: &Operation, down: &ScaleDown, note: Note) 
     Decision::Wait(note)
 }
 
-/// Moves leadership from any surplus voter to a healthy one that stays. Returns `None` if the
-/// removal can continue.
+/// Moves leadership from any surplus voter to a healthy one that stays. Returns `None` if that is
+/// not needed, not possible or has timed out, so the voter to remove may still be the leader.
 fn transfer(facts: &Facts, operation: &Operation, down: &ScaleDown) -> Option<Decision> {
     let leader = facts.membership?.leader?;
     let is_surplus = |id: MemberId| {

@@ -11,6 +11,7 @@ const TRANSFER_AGAIN_MS: i64 = 10_000;
 
 /// Transfers leadership away from a departing member, with one best-effort attempt per term. Going
 /// from two voters to one requires the transfer (H24, H25). Each attempt is recorded first.
+/// Returns `None` after an attempt has timed out, although `from` is still the leader.
 pub(super) fn hand_over(
     facts: &Facts,
     from: MemberId,

@@ -213,7 +213,7 @@ pub(super) fn resume(
         );
     }
 
-    // No voter is stopped while another one is stopping, or is updated but not settled.
+    // Wait for any voter that is stopping, has no pod, or is updated but not settled.
     let voters = voters(facts);
     let is_outdated = |life: &Option<&InstanceView>| life.is_some_and(|life| life.outdated);
     for (slot, id, life) in &voters {

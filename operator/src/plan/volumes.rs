@@ -12,7 +12,8 @@ use crate::observed::{InstanceView, LifeState, NodeState, Pending, Stamp, Volume
 use crate::record::Newcomer;
 
 /// Returns `Pass` if the new member's volume exists, or else the next step toward creating it.
-/// `condemned` is the lost volume that is being replaced.
+/// That step may delete an old volume at this ordinal, or restart its pod. `condemned` is the
+/// volume that is being replaced.
 pub(super) fn fresh(
     facts: &Facts,
     cluster: ClusterUuid,
@@ -125,7 +126,7 @@ fn displace(
         ));
     }
 
-    // A retained volume is reused, unless it is the lost one that is being replaced.
+    // A retained volume is reused, unless it is from another ordinal or is the one being replaced.
     let is_kept = facts.desired.when_scaled == VolumePolicy::Retain
         && stamp.slot == slot
         && condemned != Some(&uid);
