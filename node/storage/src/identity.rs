@@ -438,7 +438,7 @@ impl DataDir {
     /// Resets a removed member's directory to unjoined, with a new incarnation. The subdirectories
     /// `parts` are moved aside with a copy of the identity, and never deleted. A crash leaves
     /// either an unjoined directory or the removed member, whose data is not opened. Calling this
-    /// again completes the move.
+    /// again completes the move. Returns the name of the directory that holds the moved data.
     ///
     /// # Errors
     /// [`Error::Foreign`] when the directory is not that of `member`, or `member` was not removed;

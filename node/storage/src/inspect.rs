@@ -235,7 +235,7 @@ fn report(directory: String, copies: &Copies, member: Option<Identity>, found: &
         damaged: folded.damaged.clone(),
         salvaged: folded.salvaged.len() as u64,
         verdict: match found.verdict() {
-            // Recovery treats the old content of a recycled file as torn, but it is a normal end.
+            // Recovery treats a recycled file's old content as torn, even after an idle log's mark.
             Verdict::Torn if found.survey.segments.last().is_some_and(ends_idle) => {
                 Verdict::CleanEnd
             }

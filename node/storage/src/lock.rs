@@ -51,7 +51,7 @@ fn open_and_lock(disk: &dyn Disk, is_reader: bool) -> Result<Box<dyn File>, Erro
             _ => Ok(0),
         })?;
 
-    // A member that did not get the lock tries this too, to find out who holds it.
+    // A member that did not get the lock tries this too, to learn whether only readers hold it.
     let has_no_writer = file.try_lock_shared().context("lock", shown)?;
     if is_reader && has_no_writer {
         return Ok(file);

@@ -170,7 +170,7 @@ impl PeersSeen {
             };
         }
 
-        // Neither copy is valid, so the directory is new or an administrator has reset the list.
+        // Neither copy is valid, so the directory is unjoined or the list was reset manually.
         // Only a reset is stored now. `begin` writes the list of a new member.
         let mut file = Twin::new(disk, PEERS_FILE, directory_id, PeerList::default());
         if !found.is_missing() {
@@ -199,7 +199,7 @@ impl PeersSeen {
             return Ok(found);
         }
 
-        // Without a valid copy, accept only an unjoined directory without files, or a reset.
+        // Without a valid copy, accept only a reset, or an unjoined directory that has no list yet.
         let text = twin::read(disk, PEERS_FILE, mode)?;
         let is_reset = text.is_some_and(|text| text.trim_ascii() == NONE_SEEN);
         if found.is_missing() && must_exist {

@@ -134,8 +134,9 @@ impl Files {
         let _ = self.disk.remove(&self.path(TEMPORARY));
     }
 
-    /// Zero-fills a new spare file up to offset `end`. The file is usable once it is `bytes` long.
-    /// If there is not enough space, the existing spare files are unchanged.
+    /// Zero-fills a new spare file up to offset `end`, continuing where the last call stopped. The
+    /// file is usable once it is `bytes` long. If there is not enough space, the partial file is
+    /// discarded, and the existing spare files are unchanged.
     fn allocate(&mut self, bytes: u64, end: u64) -> Result<(), Error> {
         let start = std::mem::take(&mut self.zeroed_bytes).min(end);
         let temporary = self.path(TEMPORARY);

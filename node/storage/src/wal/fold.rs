@@ -161,7 +161,8 @@ impl Replay {
         }
     }
 
-    /// Replays the header of the segment that was just added to `log.segments`.
+    /// Replays the header of the segment that was just added to `log.segments`. With `has_gap`, the
+    /// caller has already noted that records before it are lost.
     fn header(&mut self, header: &SegmentHeader, has_gap: bool) {
         let is_first = self.log.segments.len() == 1;
         match header.start {
@@ -290,7 +291,8 @@ impl Replay {
         self.damaged_from.get_or_insert(last_seen.next());
     }
 
-    /// Ends the open damaged range before `next`, the next readable index. `None` sets no end.
+    /// Ends the open damaged range before `next`, the next readable index. `None` sets no end, and
+    /// also stops salvaging: later entries join the intact log again.
     fn end_damaged_range(&mut self, next: Option<LogIndex>) {
         if let Some(from) = self.damaged_from.take() {
             // If the lost bytes held a truncation, `next` can be at or before the start of the

@@ -78,7 +78,7 @@ pub const SEGMENT_BYTES: u32 = 16 << 20;
 /// Smallest length of a segment file: a header and one block.
 pub const SEGMENT_BYTES_MIN: u32 = 8192;
 /// A busy WAL records the commit index once per this many entries, and updates the watermark file
-/// once per `WATERMARK_EVERY_SYNCS` syncs. An idle WAL does both immediately.
+/// once per `WATERMARK_EVERY_SYNCS` syncs. [`Wal::note_idle`] does both for any newly synced data.
 const COMMIT_HINT_EVERY_ENTRIES: u64 = 1024;
 const WATERMARK_EVERY_SYNCS: u32 = 64;
 /// The space that every segment reserves for its seal record.
@@ -184,7 +184,8 @@ impl Wal {
     }
 
     /// Appends a batch. First saves the batch's latest hard state, syncing both copies. Then writes
-    /// truncations and entries in one write. They are not durable until [`Wal::sync`].
+    /// truncations and entries in one write. They are not durable until [`Wal::sync`]. Returns the
+    /// position after the batch.
     ///
     /// # Errors
     /// [`Error::NoSpace`] and [`Error::TooLarge`]: nothing was written, the same batch may be tried

@@ -155,7 +155,8 @@ impl Found {
 }
 
 /// Reads and classifies the log in `dir`. With [`OpenMode::ReadOnly`], it does not even sync cached
-/// data, so that a directory in use can be inspected.
+/// data, so that a directory in use can be inspected. Damage is reported in the result, not as an
+/// error. With `was_member`, a missing log counts as lost instead of new.
 pub(crate) fn load(
     disk: &dyn Disk,
     dir: &str,
@@ -467,6 +468,7 @@ fn continue_log(
         context: RecordContext {
             seed: seed_for(&options, header.id),
             incarnation: options.incarnation,
+            // `load` has synced every existing segment, and a new one is created durably.
             synced: end,
         },
         chain,
@@ -490,7 +492,8 @@ fn continue_log(
     })
 }
 
-/// Creates the first segment of a new log, or a segment that resumes a log after damage.
+/// Creates the first segment of a new log, or a segment that resumes a log after damage. Returns it
+/// with the offset for its first record.
 fn create_segment(
     files: &mut Files,
     options: &WalOptions,
@@ -535,7 +538,7 @@ fn create_segment(
 }
 
 /// Opens the last segment for appending. A torn end is zeroed and synced before the new incarnation
-/// writes anything there (W4).
+/// writes anything there (W4). Returns the segment with the offset for its next record.
 fn reopen(
     disk: &dyn Disk,
     dir: &str,

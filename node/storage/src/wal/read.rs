@@ -31,7 +31,7 @@ impl Wal {
         let segments = Vec::from_iter(self.files.kept().chain(live));
 
         // Start at the last segment whose base is below the entry, because the log ended before
-        // the entry when that segment was started. After a truncation, it can be in a later one.
+        // the entry when that segment was started. A truncation can put the entry in a later one.
         let start = segments
             .iter()
             .rposition(|(segment, _)| segment.base < first);

@@ -51,7 +51,7 @@ pub(crate) fn collect(survey: &Survey) -> Remains {
                 .map(|header| header.synced),
         };
 
-        // A segment that begins a repair is never the first one, and no seal names it.
+        // A segment that begins a repair never has the number 1, and no seal names it.
         let follows_seal = number > 0 && scans[number - 1].next == Some(scan.id);
         reader.header(scan, follows_seal || scan.id == 1);
         reader.records(scan, watermark.and_then(|synced| torn_from(scan, synced)));
@@ -111,14 +111,14 @@ impl Reader {
         self.phase = match (header.whole, header.start, self.phase) {
             (true, ..) => Phase::Intact,
             (false, Start::Resume, _) => self.end().map_or(Phase::Unknown, Phase::Repairing),
-            // The log is under repair, but the header that began the repair is lost.
+            // The log was under repair, but the header that began the repair is lost or released.
             (false, Start::Continues | Start::Reset, Phase::Intact) => Phase::Unknown,
             (false, Start::Continues | Start::Reset, phase) => phase,
         };
         self.ends_at(header.base.last);
     }
 
-    /// Reads a segment's records up to `torn`, where the part that was never synced begins.
+    /// Reads a segment's records up to `torn`, the first flaw that a crash can explain.
     fn records(&mut self, scan: &Scan, torn: Option<Position>) {
         scan.items.iter().for_each(|item| self.item(item));
 

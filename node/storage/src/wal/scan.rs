@@ -127,7 +127,7 @@ pub(crate) fn scan(bytes: &[u8], id: u32, log_id: &[u8; 16]) -> Scan {
         }
     }
 
-    // Later records can prove that the invalid position had been synced (W3).
+    // The watermark in a later record can prove that the invalid position had been synced (W3).
     let offset = match scan.flaw {
         None | Some(Flaw::Zeros) => scan.end,
         Some(_) => search_after_flaw(bytes, &mut reader, &mut scan),
@@ -151,7 +151,8 @@ fn has_record_space(bytes: &[u8], reader: &mut HeaderReader, offset: u32) -> boo
     record::record_bytes(header.map_or(0, |header| header.payload_bytes)) <= rest.len()
 }
 
-/// Follows the chain of records. Returns the flaw that ended it, or `None` for a seal.
+/// Follows the chain of records from `scan.end`, adding each to `scan` and advancing `scan.end`.
+/// Returns the flaw that ended the chain, or `None` for a seal.
 fn follow_chain(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> Option<Flaw> {
     let mut incarnation = scan.incarnation;
     loop {
@@ -196,8 +197,8 @@ fn follow_chain(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> Opt
     }
 }
 
-/// Searches the aligned offsets after the first invalid position for valid records. Returns the
-/// end of the last one.
+/// Searches the aligned offsets from the first invalid position on for records, and adds them to
+/// `scan.later` and `scan.pieces`. Returns the end of the last piece, or `scan.end` for none.
 fn search_after_flaw(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> u32 {
     let mut end = scan.end;
     let mut chain = scan.chain;

@@ -44,7 +44,8 @@ impl WalScrubber {
         self.extent.lock().damage.clone().map(|(_, text)| text)
     }
 
-    /// Verifies about `budget_bytes`. After damage, the pass continues with the next segment.
+    /// Verifies about `budget_bytes`. After damage, the pass continues with the next segment. Only
+    /// [`WalScrubber::damage`] reports the damage: the result is still [`Scrubbed::Read`].
     pub fn step(&mut self, budget_bytes: u32) -> Scrubbed {
         let start_of = |segment| Position { segment, offset: 0 };
         let end = *self.end.get_or_insert_with(|| self.extent.lock().synced);
@@ -120,7 +121,8 @@ impl Wal {
     }
 
     /// Releases the damaged segments if they have no entry above `up_to`, with the requirements of
-    /// [`Wal::release`]. Otherwise returns the index that `up_to` must reach.
+    /// [`Wal::release`]. Otherwise returns the index that `up_to` must reach. The release may be
+    /// skipped even if this returns `None`, so call it again while the scrubber reports damage.
     pub fn release_damaged(&mut self, up_to: LogIndex) -> Result<Option<LogIndex>, Error> {
         let Some((damaged, _)) = self.extent.lock().damage.clone() else {
             return Ok(None);

@@ -63,7 +63,7 @@ impl Search {
             bytes: Vec::new(),
         };
 
-        // A spare file has lost its segment's name, but still has the header with that number.
+        // A released segment has the name of a spare file, but its header still has its number.
         let id = match segment::parse_file_name(name) {
             Some(id) => id,
             None => SegmentHeader::decode(window.at(0, BLOCK_BYTES)?)?.0.id,

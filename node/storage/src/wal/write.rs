@@ -71,7 +71,8 @@ impl Wal {
         segment::header_bytes(membership_sizes.fold(self.shape.membership_bytes(), usize::max))
     }
 
-    /// Encodes `entries`, after a `Cut` record if they replace entries of the log.
+    /// Encodes `entries`, after a `Cut` record if they replace entries of the log. If the segment
+    /// fills up, this also syncs it and starts the next one.
     pub(super) fn put_entries(&mut self, entries: &[Entry]) -> Result<(), Error> {
         let Some(first) = entries.first() else {
             return Ok(());
@@ -276,7 +277,7 @@ impl Wal {
 
     /// Switches to a new segment in the order that W8 requires. The new segment is complete,
     /// visible and durable before the old one is sealed. It receives no record until the seal is
-    /// synced.
+    /// synced. `at_least` is the minimum length of the new file.
     pub(super) fn roll(
         &mut self,
         at_least: u32,
