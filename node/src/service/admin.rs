@@ -45,7 +45,8 @@ pub struct StopVerdict {
 }
 
 impl Call<'_> {
-    /// Bootstraps a cluster with this node as its only member. Returns `true` for a repeated call.
+    /// Bootstraps a cluster with this node as its only member, and deletes any restored data first.
+    /// Returns `true` if the node was already that member.
     pub async fn bootstrap(self, bootstrap: Bootstrap) -> Result<bool, AdminError> {
         let service = &self.client.service;
         let already = service.is_member(bootstrap.cluster_uuid, bootstrap.member_id);
@@ -134,7 +135,8 @@ impl Call<'_> {
         let service = &self.client.service;
         let verdict = service.handle.can_stop(id).await?;
 
-        // The member has decided. These counts only explain its verdict to the caller.
+        // These counts are informational. They ignore lag and stalled disks, so they can disagree
+        // with the verdict.
         let view = service.handle.membership(false).await?;
         let voters = || view.members.iter().filter(|member| !member.learner);
         let others = voters().filter(|member| member.id != id);

@@ -159,7 +159,7 @@ impl Call<'_> {
         };
         let hash = hash.ok_or(errors::NO_PASSWORD)?;
 
-        // The check waits in the queue of the claimed user, whose identity is not proven yet.
+        // The check waits in the queue of the claimed user, or of that user's keyspace.
         let claimed = Caller {
             identity: Identity::User(user.into()),
             address: None,
@@ -175,7 +175,7 @@ impl Call<'_> {
             });
         }
 
-        // The identity is proven, so the connection is charged to this user from now on.
+        // The identity is proven, so charge the connection to that user or keyspace from now on.
         let service = &self.client.service;
         service
             .admission

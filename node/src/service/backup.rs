@@ -110,6 +110,7 @@ impl Call<'_> {
     }
 
     /// Starts or polls the upload of a named snapshot that never expires. Returns progress and URL.
+    /// A call with the `token` of the latest upload polls it.
     pub async fn keep_snapshot(self, name: &str, token: u64) -> Result<(Keeping, String), Status> {
         let _entered = self.enter(Request::Maintenance).await?;
         let archiver = self.client.service.archiver()?;

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 impl Call<'_> {
     /// Changes users and roles to match `declared`, and returns a description of each change. With
-    /// `dry_run`, it changes nothing.
+    /// `dry_run`, it changes nothing. An error does not undo the changes that were already applied.
     pub async fn declare_auth(
         self,
         mut declared: Declared,
@@ -50,7 +50,8 @@ impl Call<'_> {
         }
         (service.compared.lock()).retain(|user, _| declared_users.contains(user.as_str()));
 
-        // Leave a moved user alone, unless the declaration has taken it over.
+        // Unless the declaration has taken a moved user over, it cannot delete that user, change
+        // its password, or grant it a role. It can still revoke roles.
         let is_kept = |user: &str| has_moved(user) && !taken_over.contains(user);
         let mut changes = auth.changes_to(&declared);
         let mut conflict = None;

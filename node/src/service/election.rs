@@ -52,7 +52,8 @@ struct Contender {
 
 impl Contender {
     /// Joins the queue, waits for the lock, and sends the outcome to `caller`. If the wait fails or
-    /// the caller leaves, it withdraws the key.
+    /// the caller leaves, it withdraws the key. If the key holds the lock by then, it stays, and a
+    /// withdrawal that finds this in time reports success.
     async fn run(mut self, mut caller: oneshot::Sender<Turn>) {
         let waiter = self.client.unbudgeted().outliving_token();
         let call = waiter.call(self.terms);

@@ -30,8 +30,8 @@ const COMPACTION_INTERVAL: Duration = Duration::from_millis(20);
 const HEALTH_KEY: &str = "health";
 
 impl Call<'_> {
-    /// Reads a key range, and converts the result with `convert`. For a large result, `convert`
-    /// runs on a blocking thread, so that it does not delay other requests.
+    /// Reads a key range, and converts the result with `convert`. For a large range, `convert` runs
+    /// on a blocking thread, so that it does not delay other requests.
     pub async fn range<T: Send + 'static>(
         self,
         request: RangeRequest,
@@ -134,8 +134,8 @@ async fn range<T: Send + 'static>(
     let is_foreign_probe = is_probe && scope.check_owned(&request.interval).is_err();
     scope.inbound(&mut request);
 
-    // A probe is denied only after the barrier, because health checks take that error as proof of a
-    // quorum. Other reads are authorized again, against the state that they read.
+    // If another partition owns the probe's key, deny it after the barrier, because health checks
+    // take that error as proof of a quorum. Other reads are authorized against the state they read.
     service.before_read(request.serializable).await?;
     if is_foreign_probe {
         return Err(errors::PERMISSION_DENIED);
@@ -358,7 +358,8 @@ async fn read_response(
     Ok((revision, response))
 }
 
-/// Validates and runs a read-only transaction on this member's state.
+/// Validates and runs a read-only transaction. Unless it is serializable, this member first catches
+/// up with the leader.
 async fn read_txn(
     call: Call<'_>,
     scope: &Scope,
@@ -378,7 +379,8 @@ async fn read_txn(
     let scanned = reader.check_scans(&txn)?;
     scope.charge_response(scanned.compared_bytes, Prepaid::default());
 
-    // Large compares run on a blocking thread, so that they do not delay other requests.
+    // If the transaction scans much, its compares run on a blocking thread. Outside a keyspace,
+    // only the number of keys decides, because `compared_bytes` is 0 there.
     let is_short = scanned.keys <= SHORT.keys && scanned.compared_bytes <= SHORT.bytes;
     let begin = move || Ok(reader.begin_txn(&txn)?);
     let (revision, unread) = if is_short {

@@ -86,8 +86,8 @@ impl Call<'_> {
     }
 
     /// Renews a lease. Returns its minimum remaining TTL in seconds, counted from before this call,
-    /// or `None` if it has expired or was revoked. If this member lags, the call waits
-    /// `lag_timeout` for the barrier and again for the renewal, and then asks the leader.
+    /// or `None` if it has expired or was revoked. A lease that is active here (its `remaining_ms`
+    /// is `None`) is renewed in the leader's memory if possible, and any other through the log.
     pub async fn keep_alive(self, id: LeaseId) -> Result<(Revision, Option<u64>), Status> {
         let request = Request::KeepAlive(id);
         let _entered = self.enter(request).await?;
@@ -98,7 +98,8 @@ impl Call<'_> {
         // is installed.
         let read_lease = |reader: Arc<Reader>| (reader.revision(), reader.lease(id));
         let (mut revision, mut lease) = self.client.reader(request).map(read_lease)?;
-        // This member may lag behind the grant, so the lease counts as gone only after a barrier.
+        // This member may not have applied the grant yet, so look again after a barrier. If that
+        // times out, the renewal below decides.
         if lease.is_none() {
             let barrier = service.handle.read_barrier();
             let is_current = within(&*service.clock, service.lag_timeout(), barrier).await;

@@ -335,7 +335,8 @@ impl Service {
             });
         }
 
-        // Without plenty of memory, connections keep what they have borrowed, but borrow no more.
+        // Connections borrow more only while memory is plentiful. They keep what they have borrowed
+        // until it is short.
         let (held, own) = self.connection_bytes();
         let bytes = match is_short {
             true => own / SHORT_PARTS,

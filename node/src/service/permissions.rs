@@ -333,7 +333,9 @@ impl Client {
 }
 
 impl<'a> Call<'a> {
-    /// Admits and authorizes the call, or rejects it. Every call of etcd's API starts here.
+    /// Admits and authorizes the call, or rejects it. Every call of etcd's API starts here. It may
+    /// wait for the member to start, for a leader, or for a rate limit. The keys of a keyspace's
+    /// client are not checked until they are read or applied.
     pub(super) async fn enter(self, request: Request<'_>) -> Result<Entered<'a>, Status> {
         let _meter = self.client.meter(request);
         let served_by = request.served_by();

@@ -154,7 +154,8 @@ impl<'a> Call<'a> {
     }
 
     /// Reads a response, and passes it to `convert`, on a blocking thread if it is large. A write
-    /// passes the `room` that it reserved before it was proposed.
+    /// passes the `room` that it reserved before it was proposed. For a response in pieces,
+    /// `convert` gets only the outline, and the unread lists are stored in `self.lists`.
     pub(super) async fn respond<T: Send + 'static>(
         self,
         scope: &Scope,

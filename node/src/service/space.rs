@@ -78,6 +78,7 @@ pub(super) fn growth_bytes_max(state_bytes: u64) -> u32 {
 
 impl Service {
     /// Rejects a write that would reach the storage quota, or if the disk or memory is nearly full.
+    /// With `quota_alarm`, a rejection for the quota also raises the `NOSPACE` alarm.
     pub(super) async fn check_quota(&self, cost_bytes: u64) -> Result<(), Status> {
         let Some(shortage) = self.shortage_for(cost_bytes) else {
             return Ok(());
@@ -99,7 +100,7 @@ impl Service {
             .await;
         }
 
-        // The status reports the shortage until a write of this size would fit.
+        // The status reports the shortage until the smallest rejected write would fit.
         self.refused_bytes.fetch_min(cost_bytes, Ordering::Relaxed);
         Err(errors::NO_SPACE)
     }
