@@ -87,7 +87,8 @@ impl Waiting {
 
 impl Waiter {
     /// Grants this reservation if it fits. If it does not, and it blocks its client or all clients,
-    /// `claim` receives the amount that must stay free and the account to which that applies.
+    /// `claim` receives the amount that must stay free and the account to which that applies, or 0
+    /// for all. A claim on a single account does not replace an earlier claim.
     fn try_grant(&mut self, claim: &mut Option<(usize, u64)>) -> Result<(), Blocks> {
         let Err(blocks) = self.held.grow_in_turn(self.amount) else {
             return Ok(());

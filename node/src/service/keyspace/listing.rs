@@ -97,7 +97,7 @@ impl Service {
         let share = self.share(reader, keyspace);
         let quota_bytes = keyspace.settings.limits.quota_bytes;
 
-        // Causes in the cluster come first, because raising the keyspace's quota cannot fix them.
+        // A shortage or an alarm comes first, because raising the keyspace's quota cannot fix it.
         let full_reason = if let Some(shortage) = self.shortage_for(SMALL_WRITE_BYTES) {
             Some(
                 shortage

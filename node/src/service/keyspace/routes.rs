@@ -21,7 +21,7 @@ pub(in crate::service) fn rejection(keyspace: &Keyspace, ranges: &[Interval]) ->
             only.name,
             only.endpoints.join(",")
         ),
-        // The table names no other partition to which the client could connect.
+        // According to the table, no other partition owns these keys.
         [] | [_] => return errors::KEYSPACE_REROUTING,
         owners => format!(
             "{} {}; a transaction, range or watch must stay in one partition, so send one request \

@@ -156,6 +156,7 @@ impl Client {
             _ => self.service.tenant(&keyspace),
         };
 
+        // Register the connection once, so that a move or a removal of the keyspace closes it.
         if self.is_metered && self.tenant.set(Arc::clone(&tenant)).is_ok() {
             tenant.connections.add(self);
             self.service.follow_departures();
@@ -201,7 +202,8 @@ impl Scope {
     }
 
     /// Checks a write against the keyspace's quota, its share of the cluster, and its write rate.
-    /// Root's writes to a keyspace are limited only by its share.
+    /// Root's writes to a keyspace are limited only by its share. The caller must keep the
+    /// [`Pending`] until the write is applied. `None` also admits the write, but reserves nothing.
     pub(in crate::service) async fn admit_write(
         &self,
         service: &Service,
@@ -349,7 +351,7 @@ impl Service {
         let reader = self.reader()?;
         let table = reader.keyspaces();
 
-        // Check each keyspace once, with the cost of all the puts to it.
+        // Check each keyspace once, with the cost of its puts in the branch where that is highest.
         let checked = RefCell::new(BTreeSet::new());
         let is_rejected = |put: &Put| {
             let keyspace = table.of_key(&put.key);
@@ -383,13 +385,14 @@ impl Service {
         let added_bytes = bytes + tenant.pending_bytes.fetch_add(bytes, Ordering::Relaxed);
         let pending = Pending(Arc::clone(tenant), bytes);
 
-        // Use the current limits, which may have changed since the request arrived.
+        // Use the current limits, which may have changed since the request arrived. A removed
+        // keyspace has none, so its write passes this check.
         let table = reader.keyspaces();
         let Some(keyspace) = table.current(keyspace) else {
             return Ok(Some(pending));
         };
 
-        // A write may exceed the quota by the size of the values that it replaces.
+        // The values that a write replaces are subtracted from its cost. A quota of 0 is unlimited.
         let quota_bytes = keyspace.settings.limits.quota_bytes;
         let is_within_quota = quota_bytes == 0 || bytes == 0 || {
             let usage = reader.usage(keyspace);

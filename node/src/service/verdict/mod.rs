@@ -51,7 +51,7 @@ impl Service {
             .and_then(|report| report.verdict);
         match leader_verdict {
             Some(verdict) => verdict,
-            // A follower cannot judge its peers, but it can tell that there is no quorum.
+            // The leader judges for itself. Any other member can tell only that there is no quorum.
             None if status.role == Role::Leader || status.serving == Serving::NoQuorum => {
                 judge(&self.view(status))
             }

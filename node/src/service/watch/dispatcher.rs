@@ -51,7 +51,8 @@ impl Dispatcher {
         }
     }
 
-    /// Dispatches revisions until the member stops serving, or no stream is left.
+    /// Dispatches revisions until no stream is left, or this node is no longer the joined member
+    /// that it was at the start.
     pub fn run(mut self) {
         loop {
             let serving = self.follow_state();
@@ -64,7 +65,7 @@ impl Dispatcher {
                 return;
             }
 
-            // Sleep until the member applies a revision, held events are due, or the next tick.
+            // A new revision or a progress request ends the sleep early.
             if !has_more {
                 let wait_us = self.held.wait_us(&self.service).unwrap_or(TICK_MS * 1000);
                 let mut applied = pin!(self.service.handle.applied().notified());
@@ -138,7 +139,8 @@ impl Dispatcher {
         outcome == Ok(true)
     }
 
-    /// Reports progress and wakes the streams. Returns whether this thread is still needed.
+    /// Reports progress and wakes the streams. Returns whether this thread is still needed. If
+    /// `serving` is an error, it ends all streams with that error.
     fn finish_batch(&mut self, serving: &Result<(), Status>) -> bool {
         let service = &self.service;
         let now_ms = self.service.now_ms();
@@ -261,7 +263,8 @@ fn dispatch_next(
     let mut variants = Variants::new(&collected.events);
     for found in matches {
         match variants.list(cursor, &found, bytes_max) {
-            // A group's revisions stay in order, so this one also waits for an earlier cold one.
+            // A cold revision needs a previous value from the disk. The group's later revisions
+            // wait for it, so that they stay in order.
             Some(list) if held.is_cold(found.group) || variants.is_cold(&found) => {
                 held.await_previous(service, cursor, &found, &list, bytes_max);
             }

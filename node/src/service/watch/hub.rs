@@ -331,7 +331,7 @@ impl Hub {
         if let Some(watcher) = self.watchers.get_mut(&number)
             && let Some(next) = watcher.next.take()
         {
-            // The revisions before `next` are already queued or replayed.
+            // The revisions before `next` are already covered, or precede the watcher's start.
             let replay = Replay {
                 watcher: number,
                 from: from.max(next),
@@ -360,7 +360,8 @@ impl Hub {
         }
     }
 
-    /// Returns the next step of a stream. The store revision is at least `current`.
+    /// Returns the next step of a stream. The store revision is at least `current`. A replay stays
+    /// in the queue, and is returned again, until [`Hub::replayed`] records its progress.
     pub fn poll(
         &mut self,
         stream: u64,
@@ -470,7 +471,7 @@ impl Hub {
 
     /// Responds to the progress requests of streams whose watchers have all received everything up
     /// to `delivered`. As in etcd, a stream gets no response if it has no watchers, or one that
-    /// starts at a future revision.
+    /// starts at a future revision. A stream with very many watchers is checked only if `is_tick`.
     pub fn answer_progress(&mut self, delivered: Revision, is_tick: bool) {
         for (stream, mut request) in std::mem::take(&mut self.progress_requests) {
             if !is_tick && self.streams[&stream].ids.len() > PROMPT_PROGRESS_WATCHERS_MAX {
@@ -494,7 +495,7 @@ impl Hub {
             {
                 self.say(stream, NO_WATCHER, delivered, WatchPayload::Progress);
             } else {
-                // A request that is due but unanswered waits for a watcher, not for the dispatcher.
+                // If the request is due, a watcher is behind, or has replayed past `delivered`.
                 request.awaits_client = is_due;
                 self.progress_requests.insert(stream, request);
             }

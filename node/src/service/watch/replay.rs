@@ -49,7 +49,7 @@ pub fn read(
         let (found, count, found_bytes) =
             wanted_events(&cursor, watch, bytes_max - bytes, skipped_bytes)?;
         if found_bytes > bytes_max - bytes {
-            // Return the progress so far. The next read then starts with this revision.
+            // If this is not the first revision, stop before it. The next read starts with it.
             if before >= from {
                 first_unread = Some(cursor.revision());
                 break;

@@ -106,7 +106,8 @@ impl Service {
 
 impl WatchStream {
     /// Adds a watcher. The stream answers with [`WatchPayload::Created`] or
-    /// [`WatchPayload::Rejected`].
+    /// [`WatchPayload::Rejected`], and both return `Ok`. On an error, nothing is queued, and the
+    /// caller must end the stream.
     pub async fn create(&self, mut watch: Watch) -> Result<(), Status> {
         let _meter = self.client.meter_watch(&watch.interval);
         let permitted = self.admit(&mut watch).await;
@@ -121,7 +122,8 @@ impl WatchStream {
         let service = &self.client.service;
         let stream = self.number;
 
-        // Without a start revision, a watch begins at this member's next one, so catch up first.
+        // Without a start revision, a watch begins at this member's next one. A member that has
+        // just started must therefore catch up first. This is not a read barrier.
         if watch.start.0 == 0 && permitted.is_ok() {
             service.caught_up().await?;
         }
@@ -158,7 +160,7 @@ impl WatchStream {
                 scope.admit_request().await?;
             }
 
-            // Authorize the stored keys too, so that a mistake in the translation leaks nothing.
+            // `permit` has not checked the keys of a keyspace's client, because they had no prefix.
             scope.inbound(watch);
             client.authorize(&*client.service.reader()?, Request::Watch(&watch.interval))?;
         }
@@ -303,7 +305,8 @@ impl WatchStream {
     }
 
     /// Runs one step of a replay, up to revision `to` at most. Returns no response if it found no
-    /// events, if the watcher or its stream has ended, or if the store is not open.
+    /// events, if the watcher or its stream has ended, or if the store is not open. If the history
+    /// is compacted, it removes the watcher and returns [`WatchPayload::Compacted`].
     async fn replay(
         &self,
         replay: Replay,
@@ -365,6 +368,7 @@ impl WatchStream {
     }
 
     /// Reserves memory and reads a watcher's missed events. Returns `None` if the store is closed.
+    /// It returns [`Replayed::Large`] only with `accepts_pieces`.
     async fn read_history(
         &self,
         watch: &Watch,
@@ -417,7 +421,7 @@ impl WatchStream {
                         return Ok(Some((Ok(Replayed::Large(large)), reserved)));
                     }
 
-                    // A revision is never split, so read it again with enough memory for it.
+                    // This revision must be returned whole, so read it again with enough memory.
                     bytes_max = large.bytes;
                     revisions.1 = large.revision;
                 }
