@@ -49,8 +49,8 @@ impl Core {
         self.applying.waiting.index > self.applied().index
     }
 
-    /// Applies committed entries and completes their requests. Returns whether more entries could
-    /// be applied now.
+    /// Applies a batch of committed entries and completes their requests. Returns whether entries
+    /// remain that a further call can apply immediately.
     ///
     /// Applying pauses while too much applied data is only in memory (F12), until the disk catches
     /// up. Raft, ticks and reads of applied data continue. `on_applied` is called right after each
@@ -141,7 +141,8 @@ impl Core {
         Ok(!self.to_apply.is_empty() && !self.must_pause())
     }
 
-    /// Returns whether applying must wait for the disk. Logs once when a pause starts or ends.
+    /// Returns whether applying must wait for the disk, or for a damaged value. Logs once when a
+    /// wait for the disk starts or ends.
     fn must_pause(&mut self) -> bool {
         let store = self.store();
         let paused = store.log().is_over_limit();

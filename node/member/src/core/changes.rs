@@ -1,7 +1,7 @@
 //! Executes membership calls on the leader.
 //!
-//! This covers etcd's rules, compare-and-set and the steps of a change. All checks run first and
-//! change nothing. Then the leader makes one proposal.
+//! This covers etcd's rules, compare-and-set and the steps of a change. A change is checked before
+//! it is proposed. It takes one proposal, or two if it removes a voter other than the leader.
 
 use crate::core::Core;
 use crate::core::calls::{Draining, Step};
@@ -29,7 +29,8 @@ enum StrictChange {
 }
 
 impl Core {
-    /// Starts a change. Returns `None` if the change is already in effect.
+    /// Checks a change and proposes its first entry. Returns the step that the call then waits for,
+    /// or `None` if the change is already in effect. After an error, nothing was proposed.
     pub(super) fn start_change(&mut self, request: &MemberRequest) -> Result<Option<Step>, Held> {
         // The checks below read the applied state, so it must include earlier leaders' entries.
         if self.applying.term() != self.raft.term() {
@@ -253,8 +254,8 @@ impl Core {
             &mut self.out,
         ) {
             Ok(_) => Ok(()),
-            // With an even number of voters, another leader must make this change (C11).
-            // `NotLeader` makes the calling member resend the call.
+            // With an even number of voters, a leader cannot remove itself (C11). `NotLeader` makes
+            // the calling member resend the call, so that the successor executes it.
             Err(ChangeError::TransferFirst) if self.hand_over() => {
                 Err(Held::Refused(CallRefusal::NotLeader))
             }
@@ -346,7 +347,8 @@ impl Core {
             return Err(Held::Refused(CallRefusal::NotEnoughStarted));
         }
 
-        // An addition or a removal also needs enough connected voters for the new quorum.
+        // An addition or a removal also needs enough stable connections for the new quorum. A new
+        // learner raises that quorum here as if it were a voter.
         let unhealthy = match change {
             StrictChange::Add { .. } => voters.len() > 1 && connected < quorum(voters.len() + 1),
             // Removing a disconnected voter cannot break the active quorum. Here even a new

@@ -32,7 +32,8 @@ impl Core {
         })
     }
 
-    /// Describes what a member under repair lacks. Without a leader, it adds the remedy.
+    /// Describes what a member under repair lacks, and the remedy if that needs a leader and there
+    /// is none.
     fn describe_repair(&self) -> Option<String> {
         self.repair.as_ref()?;
         let what = if self.raft.lacks_state() {

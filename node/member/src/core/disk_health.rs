@@ -164,6 +164,8 @@ pub struct Policy {
 }
 
 impl Policy {
+    /// Decides what to do about the disk, and tracks how long it has been slow or full. The member
+    /// exits once the disk has hung for `timeout_ms`, unless that is 0.
     pub fn decide(
         &mut self,
         seen: Observation,

@@ -150,6 +150,8 @@ impl Core {
         Some(window_ms.saturating_sub(self.time.ms() - since_ms))
     }
 
+    /// Tracks the rollback window, responds to requests to raise the level, and proposes the raise
+    /// when it is due. A request that has waited for `timeout_ms` fails with `timeout`.
     pub(super) fn tick_feature_level(&mut self, timeout_ms: u64, timeout: &RequestError) {
         // A member that has not been connected yet counts as supporting only the current level.
         let current = self.levels.current;

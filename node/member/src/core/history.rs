@@ -123,7 +123,7 @@ impl Core {
     /// Returns whether neither the WAL nor a snapshot can replace the damaged active segment.
     pub fn is_rebuild_blocked(&self) -> bool {
         let progress = self.healing.as_ref().map(|it| &it.progress);
-        // A voter that needs a snapshot from this leader cannot take over, because those fail.
+        // A voter that awaits a snapshot cannot take over, because this leader's snapshots fail.
         let awaits_our_snapshot = |id| {
             let peers = self.raft.status().peers;
             peers.iter().any(|peer| peer.id == id && peer.snapshotting)

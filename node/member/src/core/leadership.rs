@@ -72,7 +72,8 @@ impl Core {
             .all(|voters| voters.iter().filter(reached).count() > voters.len() / 2)
     }
 
-    /// Updates the pending calls after a change of leader, and completes a requested transfer.
+    /// Updates the pending calls after a change of leader. A requested transfer ends once a leader
+    /// is known, and fails unless that leader is its target.
     pub(super) fn handle_leader_change(&mut self, leader: Option<MemberId>) {
         self.calls_after_leader_change(leader);
 

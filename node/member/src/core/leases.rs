@@ -95,7 +95,7 @@ impl Leases {
     /// Sends the responses whose read round is confirmed, and forgets the batches that have ended.
     pub fn settle(&mut self, term: Term) {
         self.asked.retain(|_, asked| {
-            // A batch waits for the leader's response only until the term ends.
+            // A batch without a response is dropped when its term ends.
             let Some(answers) = &asked.answers else {
                 return asked.term == term;
             };
@@ -211,8 +211,8 @@ impl Core {
         }
     }
 
-    /// Returns each lease's remaining ms, or `None` where this member cannot answer from its
-    /// timers.
+    /// Renews the leases of the keep-alives among `questions`. Returns each lease's remaining ms,
+    /// or `None` where this member cannot answer from its timers.
     fn answer_leases(&mut self, term: Term, questions: Vec<LeaseQuestion>) -> Vec<Option<u64>> {
         let now_ms = self.time.ms();
         if self.leader_timers(term).is_none() {

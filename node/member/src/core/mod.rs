@@ -406,7 +406,8 @@ impl Core {
         }
     }
 
-    /// Returns whether new proposals must be rejected until the pending ones have drained.
+    /// Returns whether new proposals must be rejected, because too many are pending, or because
+    /// applying or flushing lags.
     fn is_overloaded(&self) -> bool {
         // A short wait for a flush only delays writes, which the write window bounds.
         let (_, waited_ms) = self.flush_wait;
@@ -481,7 +482,7 @@ impl Core {
         self.expire_calls(timeout_ms);
         self.tick_feature_level(timeout_ms, &timeout);
 
-        // These tasks may propose entries. Each one checks whether this member must lead for it.
+        // These tasks may propose entries. A follower proposes only its name and URLs.
         self.start_history();
         self.promote_intended_voter();
         self.undo_stalled_moves();

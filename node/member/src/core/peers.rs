@@ -91,8 +91,8 @@ impl Core {
         let is_supported = needed == Protocol::BASE
             || match self.protocol_of(to) {
                 Some(theirs) => theirs >= needed,
-                // The core learns of a new connection only at the next tick, so the transport may
-                // be able to deliver the message.
+                // The core learns of a new connection only at the next tick. Until then, it sends
+                // the messages that the peer has already shown it supports.
                 None => message.presumes_support(),
             };
 
@@ -124,7 +124,7 @@ impl Core {
         }
     }
 
-    /// Sends this member's health report to every peer.
+    /// Sends this member's health report to every connected peer that supports it.
     pub fn share_health_report(&mut self, report: &Arc<[u8]>) {
         let report = Arc::clone(report);
         self.broadcast(&PeerMessage::Health { report });
@@ -165,7 +165,8 @@ impl Core {
         }
     }
 
-    /// Sets the peers that receive our messages, each with the time at which it connected.
+    /// Sets the peers that receive our messages, each with the time at which it connected. If that
+    /// leaves a leaving member without a quorum, its pending requests fail.
     pub fn set_connected(&mut self, connected: BTreeMap<MemberId, u64>) {
         for member in self.members.iter() {
             let id = MemberId(member.id);

@@ -190,8 +190,9 @@ impl Reads {
         }
     }
 
-    /// Fails the reads that are canceled or have waited too long. A read that is in a round gets
-    /// `timeout`, and one that still waits for a round gets `NoLeader`.
+    /// Fails the reads that are canceled or have waited for `ms_max`. A read that is in a round
+    /// gets `timeout`. One that still waits for a round gets `NoLeader`, and its limit is
+    /// `leaderless_ms_max` if that is set.
     pub fn expire(
         &mut self,
         now_ms: u64,

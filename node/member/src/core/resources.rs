@@ -103,7 +103,10 @@ impl Core {
         self.config.limits.state_bytes = resized.state_bytes;
     }
 
-    /// Runs once per tick. Returns how long the disk has hung, if the member must exit for that.
+    /// Reports this member's disk health and acts on it, once per tick. A leader may give up
+    /// leadership here. Returns how long the disk has hung, if the member must exit for that.
+    /// `is_short` means that the volume is nearly full, and `lacks_space` that a write to either
+    /// log waits for free space.
     pub fn watch_resources(&mut self, is_short: bool, lacks_space: bool) -> Option<u64> {
         let now_ms = self.time.ms();
         let limits = self.config.limits;
@@ -295,7 +298,8 @@ impl Core {
         reported.or(commits_without_us.then_some(0))
     }
 
-    /// Updates the summary of all members' resources that the status shows.
+    /// Updates the summary of all members' resources. The serving state, the rejection of writes
+    /// for lack of space, and the pausing of segment rewrites depend on it.
     fn publish_resources(&mut self, decision: Decision) {
         let us = self.id();
         let members = &self.members;

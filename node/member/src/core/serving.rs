@@ -76,7 +76,7 @@ fn serving(facts: &Facts, before: Serving, election_ms: u64) -> Serving {
             Some(_) | None => Serving::NoQuorum,
         }
     } else if before == Serving::Starting && !facts.has_leader && facts.others_viable_ms.is_none() {
-        // The other voters are no quorum either, so connections must not wait for the start to end.
+        // The other voters cannot form a quorum, so clients would gain nothing from moving to them.
         Serving::NoQuorum
     } else if facts.is_installing_snapshot || is_lagging && !facts.most_lag {
         catching_up
@@ -87,7 +87,7 @@ fn serving(facts: &Facts, before: Serving, election_ms: u64) -> Serving {
         // Reads work and this member does not lag, but the cluster commits nothing.
         Serving::Stalled
     } else if facts.is_current || before == Serving::Serving {
-        // Only a quick read round lets a member serve again. One that serves already needs none.
+        // A member enters `Serving` only after a quick read round, but stays there without one.
         match facts.has_lone_stalled_disk {
             _ if facts.has_lone_full_volume => Serving::Out,
             true => Serving::DiskStalled,

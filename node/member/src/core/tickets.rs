@@ -48,8 +48,8 @@ impl Tickets {
     pub fn issue(&mut self, counter: u64, term: Term) -> Ticket {
         let ticket = self.next();
 
-        // The tickets of an earlier term can no longer be redeemed. Their proposals are sent again
-        // once an entry of a later term is applied.
+        // The tickets of an earlier term can no longer be redeemed. Any of their proposals that are
+        // still pending when an entry of a later term is applied are sent again.
         if term != self.term {
             self.term = term;
             self.first = ticket;
