@@ -167,51 +167,9 @@ pub enum Kind {
     LeaseNotFound,
     /// The key of a [`super::Lock`] was deleted, so another client may hold the lock.
     LockLost,
-    /// The user name or the password is wrong, or the user has no password.
-    AuthenticationFailed,
-    /// The client has tried to log in, but authentication is not enabled.
-    AuthNotEnabled,
-    /// The target of a leader transfer is not a voter.
-    BadTransferee,
-    /// A `CORRUPT` alarm blocks all writes.
-    CorruptAlarm,
-    /// A transaction writes a key twice.
-    DuplicateKey,
-    /// The request has an empty key.
-    EmptyKey,
-    /// The cluster has not reached the revision.
-    FutureRevision,
-    /// The learner cannot be promoted until it has caught up with the leader.
-    LearnerNotReady,
-    /// Authentication is enabled, and the request has no user.
-    LoginRequired,
-    /// The member is unknown or was removed.
-    MemberNotFound,
-    /// A membership change would leave too few started members for a quorum.
-    NotEnoughStarted,
-    /// Only the leader serves this request.
-    NotLeader,
-    /// The member to promote is already a voter.
-    NotLearner,
-    /// Another member has the peer URL.
-    PeerUrlExists,
-    /// The user lacks a permission.
-    PermissionDenied,
-    /// A new routing table assigns a prefix that has keys to another partition.
-    PrefixHasKeys,
-    /// The role does not exist.
-    RoleNotFound,
-    /// Authentication cannot be enabled without a user `root` who has the role `root`.
-    RootMissing,
-    /// The cluster already has the maximum number of learners.
-    TooManyLearners,
-    /// A transaction exceeds the member's limit on operations.
-    TooManyOperations,
-    /// The member lacks one of Quorate's own services, because it runs etcd or an older version.
-    UnknownService,
 }
 
-/// Each named kind, its name in [`KIND_METADATA`], and the start of its error message. The messages
+/// Each error kind, its name in [`KIND_METADATA`], and the start of its error message. The messages
 /// cannot change, because etcd sends no metadata and Quorate 0.1 clients match on the text.
 #[rustfmt::skip]
 const KINDS: [(Kind, &str, &str); 15] = [
@@ -232,39 +190,6 @@ const KINDS: [(Kind, &str, &str); 15] = [
     (Kind::WrongPartition, "wrong-partition", "quorate: this key belongs to partition "),
 ];
 
-/// The kinds that have no name, with the start of their messages. The first match wins. They only
-/// explain an error: retries and [`may_have_happened`] treat them like [`Kind::Other`].
-///
-/// Some of etcd's calls return its internal errors, which start with `auth:`.
-#[rustfmt::skip]
-const UNNAMED_KINDS: [(Kind, &str); 25] = [
-    (Kind::AuthenticationFailed, "etcdserver: authentication failed"),
-    (Kind::AuthenticationFailed, "auth: authentication failed, password was given for no password"),
-    (Kind::AuthNotEnabled, "etcdserver: authentication is not enabled"),
-    (Kind::AuthNotEnabled, "auth: authentication is not enabled"),
-    (Kind::BadTransferee, "etcdserver: bad leader transferee"),
-    (Kind::CorruptAlarm, "etcdserver: corrupt cluster"),
-    (Kind::DuplicateKey, "etcdserver: duplicate key given"),
-    (Kind::EmptyKey, "etcdserver: key is not provided"),
-    (Kind::FutureRevision, "etcdserver: mvcc: required revision is a future revision"),
-    (Kind::LearnerNotReady, "etcdserver: can only promote a learner member which is in sync"),
-    (Kind::LoginRequired, "etcdserver: user name is empty"),
-    (Kind::LoginRequired, "auth: user name is empty"),
-    (Kind::MemberNotFound, "etcdserver: member not found"),
-    (Kind::NotEnoughStarted, "etcdserver: re-configuration failed due to not enough started"),
-    (Kind::NotLeader, "etcdserver: not leader"),
-    (Kind::NotLearner, "etcdserver: can only promote a learner member"),
-    (Kind::PeerUrlExists, "etcdserver: Peer URLs already exists"),
-    (Kind::PermissionDenied, "etcdserver: permission denied"),
-    (Kind::PermissionDenied, "auth: permission denied"),
-    (Kind::PrefixHasKeys, "quorate: this partition holds keys"),
-    (Kind::RoleNotFound, "etcdserver: role name not found"),
-    (Kind::RootMissing, "etcdserver: root user does not"),
-    (Kind::TooManyLearners, "etcdserver: too many learner members"),
-    (Kind::TooManyOperations, "etcdserver: too many operations"),
-    (Kind::UnknownService, "unknown service quorate."),
-];
-
 impl Kind {
     /// Returns the kind in the metadata of a status, or else the kind of its message.
     pub fn of(status: &Status) -> Self {
@@ -281,19 +206,11 @@ impl Kind {
             None if message.starts_with("grpc: received message larger") => Self::TooLarge,
             // etcd rejects a JWT in this way after any change to users or roles.
             None if message == "etcdserver: revision of auth store is old" => Self::InvalidToken,
-            None => Self::unnamed(message),
+            None => Self::Other,
         }
     }
 
-    fn unnamed(message: &str) -> Self {
-        UNNAMED_KINDS
-            .iter()
-            .find(|(_, start)| message.starts_with(start))
-            .map_or(Self::Other, |(kind, _)| *kind)
-    }
-
-    /// Returns the value of [`KIND_METADATA`]. [`Kind::Other`] has none, and neither do the kinds
-    /// that are recognized only by their message.
+    /// Returns the value of [`KIND_METADATA`]. [`Kind::Other`] has none.
     pub fn name(self) -> Option<&'static str> {
         let row = KINDS.iter().find(|(kind, ..)| *kind == self);
         row.map(|(_, name, _)| *name)
@@ -313,7 +230,7 @@ pub(super) fn redirect(status: &Status) -> Option<&str> {
 pub fn may_have_happened(status: &Status) -> bool {
     use Code::{Cancelled, DeadlineExceeded, Internal, Unavailable, Unknown};
     [Unavailable, DeadlineExceeded, Cancelled, Unknown, Internal].contains(&status.code())
-        && Kind::of(status).name().is_none()
+        && Kind::of(status) == Kind::Other
 }
 
 #[cfg(test)]
@@ -345,30 +262,6 @@ mod tests {
             assert_eq!(Kind::of(&Status::unavailable(message)), kind);
         }
         assert!(may_have_happened(&named("a-later-kind")));
-    }
-
-    #[test]
-    fn unnamed_kinds_change_neither_the_outcome_nor_retries() {
-        let handling = |status: Status| {
-            let is_open = may_have_happened(&status);
-            let error = Error::Refused {
-                endpoint: String::new(),
-                status: Box::new(status),
-            };
-            (is_open, error.is_transient())
-        };
-
-        for (kind, message) in UNNAMED_KINDS {
-            assert_eq!(Kind::of_message(message), kind);
-            assert_eq!(kind.name(), None);
-            for code in (0..=16).map(Code::from_i32) {
-                assert_eq!(
-                    handling(Status::new(code, message)),
-                    handling(Status::new(code, "any other error")),
-                    "{kind:?} with {code:?}"
-                );
-            }
-        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Exchanges a user's name and password for an auth token.
 
-use super::{Kind, auth};
+use super::{Cause, auth};
 use crate::etcdserverpb::AuthenticateRequest;
 use http::HeaderValue;
 use std::fmt;
@@ -41,10 +41,10 @@ impl Login {
                 token.iter_mut().for_each(|it| it.set_sensitive(true));
                 Ok(token)
             }
-            Err(status) => match (Kind::of(&status), status.code()) {
-                (Kind::AuthNotEnabled, _) => Ok(None),
+            Err(status) => match (Cause::of(&status), status.code()) {
+                (Cause::AuthNotEnabled, _) => Ok(None),
                 // etcd rejects a user who has no password with the code `Unknown`. Do not retry it.
-                (Kind::AuthenticationFailed, Code::Unknown) => {
+                (Cause::AuthenticationFailed, Code::Unknown) => {
                     Err(Status::invalid_argument(status.message()))
                 }
                 _ => Err(status),

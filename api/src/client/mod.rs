@@ -22,6 +22,7 @@
 //!
 //! Must not know: what is read or written.
 
+mod cause;
 mod cluster;
 mod endpoint;
 mod error;
@@ -37,6 +38,7 @@ mod session;
 mod stubs;
 mod watch;
 
+pub use cause::Cause;
 pub use endpoint::Endpoint;
 pub use error::{
     ENDPOINTS_METADATA, Error, KIND_METADATA, Kind, SUSPENDED_MESSAGE, is_damage,

@@ -5,7 +5,7 @@
 
 use crate::client::remedy::{Flags, Remedy};
 use crate::output::text::printable;
-use quorate_api::client::Kind;
+use quorate_api::client::{Cause, Kind};
 use std::fmt;
 
 /// The reason that a command failed. `main` maps each variant to its exit code.
@@ -30,7 +30,7 @@ pub enum Failure {
 /// A request that has failed with a known outcome. The parts are joined when they are printed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestFailure {
-    kind: Kind,
+    cause: Cause,
     message: String,
     remedy: Option<Remedy>,
     flags: Flags,
@@ -57,9 +57,9 @@ impl Failure {
         Failure::Usage(message.into())
     }
 
-    pub fn request(kind: Kind, message: String, remedy: Option<Remedy>) -> Failure {
+    pub fn request(cause: Cause, message: String, remedy: Option<Remedy>) -> Failure {
         Failure::Request(Box::new(RequestFailure {
-            kind,
+            cause,
             message,
             remedy,
             flags: Flags::COMMON,
@@ -67,18 +67,18 @@ impl Failure {
         }))
     }
 
-    /// Returns the kind of a member's rejection, or [`Kind::Other`] for any other failure.
-    pub fn kind(&self) -> Kind {
+    /// Returns the cause of a member's rejection, or [`Kind::Other`] for any other failure.
+    pub fn cause(&self) -> Cause {
         match self {
-            Failure::Request(request) => request.kind,
-            _ => Kind::Other,
+            Failure::Request(request) => request.cause,
+            _ => Cause::Kind(Kind::Other),
         }
     }
 
-    /// Replaces the remedy if this is a rejection of the given kind.
-    pub fn with_remedy_for(mut self, kind: Kind, remedy: &'static str) -> Failure {
+    /// Replaces the remedy if this is a rejection with the given cause.
+    pub fn with_remedy_for(mut self, cause: Cause, remedy: &'static str) -> Failure {
         if let Failure::Request(request) = &mut self
-            && request.kind == kind
+            && request.cause == cause
         {
             request.remedy = Some(Remedy::Fixed(remedy));
         }

@@ -708,61 +708,68 @@ Unauthenticated etcdserver: invalid auth token
 
     #[test]
     fn each_typed_error_has_the_message_that_clients_recognize() {
-        use quorate_api::client::Kind;
+        use quorate_api::client::{Cause, Kind};
         let holds_keys = KeyspaceError::HoldsKeys("a".into());
         let expected = [
-            (COMPACTED, Kind::Compacted),
-            (INVALID_TOKEN, Kind::InvalidToken),
-            (NOT_SUPPORTED_FOR_LEARNER, Kind::Learner),
-            (departure(&["http://b:1".to_owned()]), Kind::Moved),
-            (departure(&[]), Kind::Moving),
-            (KEYSPACE_MOVING, Kind::Moving),
-            (KEYSPACE_REROUTING, Kind::Moving),
-            (NO_SPACE, Kind::NoSpace),
+            (COMPACTED, Cause::Kind(Kind::Compacted)),
+            (INVALID_TOKEN, Cause::Kind(Kind::InvalidToken)),
+            (NOT_SUPPORTED_FOR_LEARNER, Cause::Kind(Kind::Learner)),
+            (
+                departure(&["http://b:1".to_owned()]),
+                Cause::Kind(Kind::Moved),
+            ),
+            (departure(&[]), Cause::Kind(Kind::Moving)),
+            (KEYSPACE_MOVING, Cause::Kind(Kind::Moving)),
+            (KEYSPACE_REROUTING, Cause::Kind(Kind::Moving)),
+            (NO_SPACE, Cause::Kind(Kind::NoSpace)),
             (
                 Status::new(Code::Unknown, SPANS_PARTITIONS),
-                Kind::SpansPartitions,
+                Cause::Kind(Kind::SpansPartitions),
             ),
-            (KEYSPACE_SUSPENDED, Kind::Suspended),
-            (REQUEST_TOO_LARGE, Kind::TooLarge),
-            (keyspace_throttled(), Kind::TooManyRequests),
-            (UNHEALTHY, Kind::Unhealthy),
-            (AUTHENTICATION_FAILED, Kind::AuthenticationFailed),
-            (AUTH_NOT_ENABLED, Kind::AuthNotEnabled),
-            (BAD_LEADER_TRANSFEREE, Kind::BadTransferee),
-            (CORRUPT, Kind::CorruptAlarm),
-            (DUPLICATE_KEY, Kind::DuplicateKey),
-            (KEY_NOT_PROVIDED, Kind::EmptyKey),
-            (FUTURE_REVISION, Kind::FutureRevision),
-            (LEARNER_NOT_READY, Kind::LearnerNotReady),
-            (LEASE_NOT_FOUND, Kind::LeaseNotFound),
-            (USER_NAME_EMPTY, Kind::LoginRequired),
-            (MEMBER_NOT_FOUND, Kind::MemberNotFound),
-            (NO_LEADER, Kind::NoLeader),
-            (NOT_ENOUGH_STARTED, Kind::NotEnoughStarted),
-            (NOT_LEADER, Kind::NotLeader),
-            (NOT_LEARNER, Kind::NotLearner),
-            (PEER_URL_EXISTS, Kind::PeerUrlExists),
-            (PERMISSION_DENIED, Kind::PermissionDenied),
-            (Status::from(&holds_keys), Kind::PrefixHasKeys),
-            (ROLE_NOT_FOUND, Kind::RoleNotFound),
-            (ROOT_ROLE_MISSING, Kind::RootMissing),
-            (ROOT_USER_MISSING, Kind::RootMissing),
-            (TOO_MANY_LEARNERS, Kind::TooManyLearners),
-            (TOO_MANY_OPS, Kind::TooManyOperations),
-            (NO_PASSWORD, Kind::AuthenticationFailed),
-            (keyspace_full(), Kind::NoSpace),
-            (TOO_MANY_REQUESTS, Kind::TooManyRequests),
+            (KEYSPACE_SUSPENDED, Cause::Kind(Kind::Suspended)),
+            (REQUEST_TOO_LARGE, Cause::Kind(Kind::TooLarge)),
+            (keyspace_throttled(), Cause::Kind(Kind::TooManyRequests)),
+            (UNHEALTHY, Cause::Kind(Kind::Unhealthy)),
+            (AUTHENTICATION_FAILED, Cause::AuthenticationFailed),
+            (AUTH_NOT_ENABLED, Cause::AuthNotEnabled),
+            (BAD_LEADER_TRANSFEREE, Cause::BadTransferee),
+            (CORRUPT, Cause::CorruptAlarm),
+            (DUPLICATE_KEY, Cause::DuplicateKey),
+            (KEY_NOT_PROVIDED, Cause::EmptyKey),
+            (FUTURE_REVISION, Cause::FutureRevision),
+            (LEARNER_NOT_READY, Cause::LearnerNotReady),
+            (LEASE_NOT_FOUND, Cause::Kind(Kind::LeaseNotFound)),
+            (USER_NAME_EMPTY, Cause::LoginRequired),
+            (MEMBER_NOT_FOUND, Cause::MemberNotFound),
+            (NO_LEADER, Cause::Kind(Kind::NoLeader)),
+            (NOT_ENOUGH_STARTED, Cause::NotEnoughStarted),
+            (NOT_LEADER, Cause::NotLeader),
+            (NOT_LEARNER, Cause::NotLearner),
+            (PEER_URL_EXISTS, Cause::PeerUrlExists),
+            (PERMISSION_DENIED, Cause::PermissionDenied),
+            (Status::from(&holds_keys), Cause::PrefixHasKeys),
+            (ROLE_NOT_FOUND, Cause::RoleNotFound),
+            (ROOT_ROLE_MISSING, Cause::RootMissing),
+            (ROOT_USER_MISSING, Cause::RootMissing),
+            (TOO_MANY_LEARNERS, Cause::TooManyLearners),
+            (TOO_MANY_OPS, Cause::TooManyOperations),
+            (NO_PASSWORD, Cause::AuthenticationFailed),
+            (keyspace_full(), Cause::Kind(Kind::NoSpace)),
+            (TOO_MANY_REQUESTS, Cause::Kind(Kind::TooManyRequests)),
         ];
 
-        for (status, kind) in &expected {
-            assert_eq!(Kind::of_message(&status.message), *kind, "{status}");
+        for (status, cause) in &expected {
+            assert_eq!(Cause::of_message(&status.message), *cause, "{status}");
         }
 
-        // No other error of the table may match a kind by accident.
+        // No other error of the table may match a cause by accident.
         for status in TABLE {
             if !expected.iter().any(|(listed, _)| listed == status) {
-                assert_eq!(Kind::of_message(&status.message), Kind::Other, "{status}");
+                assert_eq!(
+                    Cause::of_message(&status.message),
+                    Cause::Kind(Kind::Other),
+                    "{status}"
+                );
             }
         }
     }

@@ -15,7 +15,7 @@ use std::error::Error as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_api::client::{self as api, Connection, Endpoint, Error, Kind};
+use quorate_api::client::{self as api, Cause, Connection, Endpoint, Error, Kind};
 use quorate_api::etcdserverpb::MemberListRequest;
 use quorate_api::router::Router;
 use quorate_api::tls::Reason;
@@ -193,7 +193,7 @@ impl Client {
                     innermost(why),
                 );
                 let remedy = remedy(&endpoints[0], certificate_problem(why));
-                Failure::request(Kind::Other, message, Some(remedy))
+                Failure::request(Cause::Kind(Kind::Other), message, Some(remedy))
             }
             Error::Refused { status, .. } if is_loss(&status) => {
                 Failure::refused(format!("{what}: {}.", status.message()))
@@ -206,7 +206,11 @@ impl Client {
                     "{what}: no member responded within {timeout:?} ({endpoint}: {}).",
                     cause(&status),
                 );
-                Failure::request(Kind::Other, message, Some(remedy(&endpoint, None)))
+                Failure::request(
+                    Cause::Kind(Kind::Other),
+                    message,
+                    Some(remedy(&endpoint, None)),
+                )
             }
             Error::Refused { endpoint, status } => refusal(what, endpoint, &status),
             Error::OutcomeUnknown { endpoint, status } => {
@@ -259,12 +263,12 @@ fn refusal(what: &str, endpoint: String, status: &Status) -> Failure {
     };
     let message = format!("{what}: {endpoint} rejected the request: {text}");
 
-    let kind = Kind::of(status);
+    let cause = Cause::of(status);
     let remedy = match api::is_history_replaced(status) {
         true => Some(Remedy::Fixed("Read the keys again.")),
-        false => Remedy::of(kind),
+        false => Remedy::of(cause),
     };
-    Failure::request(kind, message, remedy)
+    Failure::request(cause, message, remedy)
 }
 
 #[cfg(test)]

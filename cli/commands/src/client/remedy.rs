@@ -1,9 +1,9 @@
 //! The advice that is printed after a failed request.
 //!
-//! A remedy is chosen by the error's [`Kind`], and stays a value in the [`Failure`] until it is
+//! A remedy is chosen by the error's [`Cause`], and stays a value in the [`Failure`] until it is
 //! printed. A command can therefore replace it, or have it name other flags.
 
-use quorate_api::client::Kind;
+use quorate_api::client::{Cause, Kind};
 
 use crate::failure::Failure;
 
@@ -31,13 +31,13 @@ pub enum Remedy {
 }
 
 impl Remedy {
-    pub fn of(kind: Kind) -> Option<Remedy> {
-        match kind {
-            Kind::LoginRequired => Some(Remedy::LogIn),
-            Kind::NoLeader => Some(Remedy::StartMembers),
+    pub fn of(cause: Cause) -> Option<Remedy> {
+        match cause {
+            Cause::LoginRequired => Some(Remedy::LogIn),
+            Cause::Kind(Kind::NoLeader) => Some(Remedy::StartMembers),
             _ => FIXED
                 .iter()
-                .find(|(known, _)| *known == kind)
+                .find(|(known, _)| *known == cause)
                 .map(|(_, text)| Remedy::Fixed(text)),
         }
     }
@@ -62,47 +62,47 @@ impl Remedy {
 }
 
 /// The remedies that are the same for all [`Flags`].
-const FIXED: &[(Kind, &str)] = &[
+const FIXED: &[(Cause, &str)] = &[
     (
-        Kind::AuthenticationFailed,
+        Cause::AuthenticationFailed,
         "Check the user name and the password. Unless --user has the password, it is read from \
          QUORATE_PASSWORD if that is set.",
     ),
     (
-        Kind::BadTransferee,
+        Cause::BadTransferee,
         "Only a voting member can become the leader. See `quorate member list`.",
     ),
     (
-        Kind::Compacted,
+        Cause::Kind(Kind::Compacted),
         "Use a later revision. `quorate history KEY` lists the revisions that remain.",
     ),
     (
-        Kind::CorruptAlarm,
+        Cause::CorruptAlarm,
         "A CORRUPT alarm blocks all writes. `quorate alarm list` shows which member to replace.",
     ),
     (
-        Kind::DuplicateKey,
+        Cause::DuplicateKey,
         "A transaction can write each key only once. Merge the operations.",
     ),
     (
-        Kind::FutureRevision,
+        Cause::FutureRevision,
         "The cluster has not reached that revision. `quorate status` shows the current one.",
     ),
     (
-        Kind::LearnerNotReady,
+        Cause::LearnerNotReady,
         "The learner has not caught up with the leader. Wait, and then promote it again.",
     ),
     (
-        Kind::LeaseNotFound,
+        Cause::Kind(Kind::LeaseNotFound),
         "The lease has expired or was revoked. `quorate lease list` shows the active leases. \
          In a keyspace with partitions, choose the lease's partition with --for-key.",
     ),
     (
-        Kind::MemberNotFound,
+        Cause::MemberNotFound,
         "Run `quorate member list` to see the current members.",
     ),
     (
-        Kind::NoSpace,
+        Cause::Kind(Kind::NoSpace),
         "Writes are rejected until you delete keys and compact, or raise a limit. `quorate status` \
          shows whether the quota, a disk or the memory is full. If it reports an alarm, run \
          `quorate alarm disarm` afterward. \
@@ -110,57 +110,57 @@ const FIXED: &[(Kind, &str)] = &[
          Below the quota, ask the administrator to compact or enlarge the cluster.",
     ),
     (
-        Kind::NotEnoughStarted,
+        Cause::NotEnoughStarted,
         "Start the members that are down, and then try again. The last voter cannot be removed.",
     ),
     (
-        Kind::NotLeader,
+        Cause::NotLeader,
         "The leader has changed. Run the command again.",
     ),
-    (Kind::NotLearner, "The member is already a voter."),
+    (Cause::NotLearner, "The member is already a voter."),
     (
-        Kind::PeerUrlExists,
+        Cause::PeerUrlExists,
         "Another member uses that peer URL. See `quorate member list`.",
     ),
     (
-        Kind::PermissionDenied,
+        Cause::PermissionDenied,
         "Check the user's permissions with `quorate user get NAME` and `quorate role get ROLE`. \
          A client of a keyspace cannot run administrative commands, and a former one \
          (`quorate keyspace list --tombstones`) can run none.",
     ),
-    (Kind::RoleNotFound, "`quorate role list` shows the roles."),
+    (Cause::RoleNotFound, "`quorate role list` shows the roles."),
     (
-        Kind::RootMissing,
+        Cause::RootMissing,
         "Run `quorate user add root` and `quorate user grant-role root root` first.",
     ),
     (
-        Kind::SpansPartitions,
+        Cause::Kind(Kind::SpansPartitions),
         "`quorate keyspace routes` shows the prefixes. `list`, `ls` and `export` read all \
          partitions.",
     ),
     (
-        Kind::TooLarge,
+        Cause::Kind(Kind::TooLarge),
         "Split the request, or raise --max-request-bytes on the members.",
     ),
     (
-        Kind::TooManyLearners,
+        Cause::TooManyLearners,
         "Promote or remove an existing learner before you add another.",
     ),
     (
-        Kind::TooManyOperations,
+        Cause::TooManyOperations,
         "Split the transaction, or raise --max-txn-ops on the members.",
     ),
     (
-        Kind::TooManyRequests,
+        Cause::Kind(Kind::TooManyRequests),
         "The cluster is overloaded, or your keyspace is at its rate limit. Nothing was changed. \
          Try again shortly.",
     ),
     (
-        Kind::Unhealthy,
+        Cause::Kind(Kind::Unhealthy),
         "Wait until all members are connected, and then try again.",
     ),
     (
-        Kind::UnknownService,
+        Cause::UnknownService,
         "This command needs a Quorate member. etcd does not support it.",
     ),
 ];
@@ -176,31 +176,31 @@ pub fn naming_admin(failure: Failure) -> Failure {
 /// For a request that only the root role may send: replaces the hint to check key permissions.
 pub fn needing_root(failure: Failure) -> Failure {
     failure.with_remedy_for(
-        Kind::PermissionDenied,
+        Cause::PermissionDenied,
         "This command needs the root role. Log in with --user as a user who has that role and is \
          not a client of a keyspace.",
     )
 }
 
 /// Returns the remedy if one of these errors rejects the login. The member is then not at fault.
-pub fn login_remedy(mut kinds: impl Iterator<Item = Kind>) -> Option<String> {
-    let kind =
-        kinds.find(|kind| matches!(kind, Kind::LoginRequired | Kind::AuthenticationFailed))?;
-    Some(Remedy::of(kind)?.text(Flags::COMMON))
+pub fn login_remedy(mut causes: impl Iterator<Item = Cause>) -> Option<String> {
+    let cause =
+        causes.find(|cause| matches!(cause, Cause::LoginRequired | Cause::AuthenticationFailed))?;
+    Some(Remedy::of(cause)?.text(Flags::COMMON))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn failure(kind: Kind) -> Failure {
-        Failure::request(kind, "key --endpoints".to_owned(), Remedy::of(kind)).and("A note")
+    fn failure(cause: Cause) -> Failure {
+        Failure::request(cause, "key --endpoints".to_owned(), Remedy::of(cause)).and("A note")
     }
 
     #[test]
     fn other_flags_change_only_the_remedy() {
         assert_eq!(
-            naming_admin(failure(Kind::NoLeader)).to_string(),
+            naming_admin(failure(Cause::Kind(Kind::NoLeader))).to_string(),
             "key --endpoints\nNo member that responded has a leader, and nothing was changed. \
              Start the members that are down, or add the others to --admin. `quorate status` shows \
              their state.\nA note."
@@ -210,10 +210,13 @@ mod tests {
     #[test]
     fn root_hint_replaces_only_the_remedy_for_a_missing_permission() {
         assert_eq!(
-            needing_root(failure(Kind::PermissionDenied)).to_string(),
+            needing_root(failure(Cause::PermissionDenied)).to_string(),
             "key --endpoints\nThis command needs the root role. Log in with --user as a user who \
              has that role and is not a client of a keyspace.\nA note."
         );
-        assert_eq!(needing_root(failure(Kind::NoSpace)), failure(Kind::NoSpace));
+        assert_eq!(
+            needing_root(failure(Cause::Kind(Kind::NoSpace))),
+            failure(Cause::Kind(Kind::NoSpace))
+        );
     }
 }

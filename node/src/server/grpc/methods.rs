@@ -372,7 +372,7 @@ mod tests {
         assert_eq!(text("/a.B/C"), "unknown service a.B");
         assert_eq!(text("/x"), "malformed method name: \"/x\"");
 
-        let of_later_version = client::Kind::of_message(&text("/quorate.later.v1.A/B"));
-        assert_eq!(of_later_version, client::Kind::UnknownService);
+        let of_later_version = client::Cause::of_message(&text("/quorate.later.v1.A/B"));
+        assert_eq!(of_later_version, client::Cause::UnknownService);
     }
 }

@@ -5,7 +5,7 @@ use crate::snapshot::{self, Snapshot};
 use crate::switch::{Changes, Etcd, Fault, Gauges, Head, Rules};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
-use quorate_api::client::{self as api, Client, Connection, Error, Kind};
+use quorate_api::client::{self as api, Cause, Client, Connection, Error, Kind};
 use quorate_api::etcdserverpb::alarm_request::AlarmAction;
 use quorate_api::tls::reason::certificate_problem;
 use quorate_api::{etcdserverpb as pb, mvccpb};
@@ -51,12 +51,12 @@ fn fault(url: &str, error: &Error) -> Fault {
 
 fn rejection(url: &str, status: &Status) -> Fault {
     let message = status.message();
-    let remedy = match Kind::of(status) {
+    let remedy = match Cause::of(status) {
         _ if status.code() == Code::Unimplemented => ". A switch needs etcd 3.5 or later",
-        Kind::PermissionDenied | Kind::LoginRequired => {
+        Cause::PermissionDenied | Cause::LoginRequired => {
             ". Set --switch-user and --switch-password-file, for a user with the role root"
         }
-        Kind::AuthenticationFailed => {
+        Cause::AuthenticationFailed => {
             ". Check --switch-user, and the first line of --switch-password-file, in which spaces count"
         }
         // Any other error with this prefix shows that the connection to etcd works.

@@ -6,7 +6,7 @@ use super::{CALL_TIMEOUT, Remote, metrics};
 use crate::switch::{Etcd as _, Fault, Rules};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
-use quorate_api::client::{self as api, Connection, Kind};
+use quorate_api::client::{self as api, Cause, Connection};
 use quorate_api::etcdserverpb as pb;
 use quorate_api::etcdserverpb::kv_client::KvClient;
 use quorate_api::tls::Material;
@@ -95,7 +95,9 @@ impl Remote {
             match KvClient::new(channel).range(request).await {
                 Ok(_) => Ok(Response::new(true)),
                 Err(status) if status.code() == Code::PermissionDenied => Ok(Response::new(true)),
-                Err(status) if Kind::of(&status) == Kind::LoginRequired => Ok(Response::new(false)),
+                Err(status) if Cause::of(&status) == Cause::LoginRequired => {
+                    Ok(Response::new(false))
+                }
                 Err(status) => Err(status),
             }
         };
@@ -114,9 +116,9 @@ async fn allows_ops(to: Connection, ops: usize) -> Result<Response<bool>, Status
     };
     match api::kv(to).txn(request).await {
         Ok(_) => Ok(Response::new(true)),
-        Err(status) => match Kind::of(&status) {
-            Kind::EmptyKey => Ok(Response::new(true)),
-            Kind::TooManyOperations => Ok(Response::new(false)),
+        Err(status) => match Cause::of(&status) {
+            Cause::EmptyKey => Ok(Response::new(true)),
+            Cause::TooManyOperations => Ok(Response::new(false)),
             _ => Err(status),
         },
     }

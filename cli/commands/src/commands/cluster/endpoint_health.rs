@@ -2,7 +2,7 @@
 
 use clap::Args;
 use futures_util::future::join_all;
-use quorate_api::client::{Endpoint, KeyRange, Kind};
+use quorate_api::client::{Cause, Endpoint, KeyRange};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -67,7 +67,7 @@ pub async fn run(args: &EndpointHealthArgs, common: &Common) -> Result<(), Failu
         return Ok(());
     }
     let errors = results.iter().filter_map(|health| health.error.as_deref());
-    let remedy = login_remedy(errors.map(Kind::of_message))
+    let remedy = login_remedy(errors.map(Cause::of_message))
         .unwrap_or_else(|| "Check `quorate status` and the members' logs.".to_owned());
     Err(Failure::refused(format!(
         "{} of {} endpoints are unhealthy: {}. {remedy}",

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
-use quorate_api::client::{Endpoint, Kind};
+use quorate_api::client::{Cause, Endpoint, Kind};
 use quorate_api::etcdserverpb::{StatusRequest, StatusResponse};
 use quorate_api::upgrade::v1::{ClusterHealth, VersionsResponse};
 use serde_json::{Value, json};
@@ -101,13 +101,15 @@ pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
     if silent.is_empty() {
         return Ok(());
     }
-    let mut kinds = answers
+    let mut causes = answers
         .iter()
         .filter_map(|(_, answer)| answer.as_ref().err())
-        .map(Kind::of);
-    let remedy = match login_remedy(kinds.clone()) {
+        .map(Cause::of);
+    let remedy = match login_remedy(causes.clone()) {
         Some(remedy) => remedy,
-        None if kinds.any(|kind| kind == Kind::NoLeader) => LOGIN_NEEDS_LEADER.to_owned(),
+        None if causes.any(|cause| cause == Cause::Kind(Kind::NoLeader)) => {
+            LOGIN_NEEDS_LEADER.to_owned()
+        }
         None => "Check that the members are running.".to_owned(),
     };
     Err(Failure::refused(format!(

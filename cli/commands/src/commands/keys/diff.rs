@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 
 use clap::Args;
-use quorate_api::client::{self as api, KeyRange, Kind};
+use quorate_api::client::{self as api, Cause, KeyRange, Kind};
 use quorate_api::inspect::v1::RightsRequest;
 use tonic::{Code, Response};
 
@@ -184,7 +184,7 @@ async fn reject_tenant(client: &Client) -> Result<(), Failure> {
 
 pub fn suggest_archive(failure: Failure) -> Failure {
     failure.with_remedy_for(
-        Kind::Compacted,
+        Cause::Kind(Kind::Compacted),
         "If the cluster has a continuous backup, add --archive URL. Otherwise, \
          `quorate history KEY` lists the revisions that remain.",
     )

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use quorate_api::client::{self as api, Kind};
+use quorate_api::client::{self as api, Cause};
 use quorate_api::keyspace::v1 as pb;
 use quorate_api::routes;
 use quorate_operator::partitions::route_change;
@@ -73,7 +73,7 @@ pub async fn route(args: RouteArgs, common: &Common) -> Result<(), Failure> {
         Ok(()) => return Ok(()),
         Err(failure) => failure,
     };
-    if failure.kind() == Kind::PrefixHasKeys {
+    if failure.cause() == Cause::PrefixHasKeys {
         let client =
             |old: &pb::Partition| Some(&clients[wanted.iter().position(|it| it.name == old.name)?]);
         let listed = Vec::from_iter(before.iter().filter_map(client));
