@@ -92,6 +92,18 @@ fn blockers(facts: &Facts, plan: &Plan) -> Vec<String> {
     found
 }
 
+/// Merges the blockers of etcd's members. One that is down has no clients, so it is ignored unless
+/// all are down. Any other member that could not be checked is a blocker.
+fn merge_blockers(members: Vec<Result<Vec<String>, Fault>>) -> BTreeSet<String> {
+    let are_all_down = members.iter().all(Result::is_err);
+    let blockers = |member| match member {
+        Ok(blockers) => blockers,
+        Err(Fault::Unreachable(_)) if !are_all_down => Vec::new(),
+        Err(fault) => vec![fault.to_string()],
+    };
+    members.into_iter().flat_map(blockers).collect()
+}
+
 impl Switcher {
     /// Runs all checks for an attempt with the default settings.
     pub(super) async fn findings(&self, switch: &Switch) -> Findings {
@@ -181,22 +193,12 @@ impl Switcher {
         let own = self.own_member();
         let check = async |url: &String| {
             self.head(switch, url).await?;
-            Ok::<_, Fault>(match self.etcd().rules(url).await {
+            Ok(match self.etcd().rules(url).await {
                 Ok(rules) => unmet(rules, &own),
                 Err(fault) => vec![fault.to_string()],
             })
         };
-        let all = join_all(self.setup.urls.iter().map(check)).await;
-
-        // A member that is down has no clients.
-        let are_all_down = all.iter().all(Result::is_err);
-        let mut found = BTreeSet::new();
-        for checked in all {
-            match checked {
-                Ok(blockers) => found.extend(blockers),
-                Err(fault) => found.extend(are_all_down.then(|| fault.to_string())),
-            }
-        }
+        let mut found = merge_blockers(join_all(self.setup.urls.iter().map(check)).await);
 
         let names = &self.advertised_names() | &self.port.names();
         let tls = self.etcd().check_our_tls(&names).await;
@@ -382,5 +384,16 @@ mod tests {
             assert!(found(false, change).contains("--ignore-direct-clients"));
             assert_eq!(found(true, change), "");
         }
+    }
+
+    #[test]
+    fn etcd_member_whose_rules_are_unknown_blocks_unless_it_is_down() {
+        let merged = |members| Vec::from_iter(merge_blockers(members));
+        let down = || Err(Fault::Unreachable("down".to_owned()));
+        let cut_off = Err(Fault::other("no leader"));
+
+        assert_eq!(merged(vec![Ok(Vec::new()), down()]), [""; 0]);
+        assert_eq!(merged(vec![down(), down()]), ["down"]);
+        assert_eq!(merged(vec![Ok(Vec::new()), cut_off]), ["no leader"]);
     }
 }
