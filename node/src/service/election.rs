@@ -177,9 +177,7 @@ impl Call<'_> {
             lease
         };
 
-        // The key is the name, a slash, and the lease ID in signed hexadecimal.
-        let sign = if lease.0 < 0 { "-" } else { "" };
-        let suffix = format!("/{sign}{:x}", lease.0.unsigned_abs());
+        let suffix = key_suffix(lease);
         let contender = Contender {
             _held,
             client: self.client.clone(),
@@ -376,6 +374,13 @@ async fn next_change(stream: &WatchStream) -> Result<Option<KeyValue>, Status> {
     }
 }
 
+/// Returns what follows the name in a contender's key: a slash, and the lease ID in signed
+/// hexadecimal.
+pub(super) fn key_suffix(lease: LeaseId) -> String {
+    let sign = if lease.0 < 0 { "-" } else { "" };
+    format!("/{sign}{:x}", lease.0.unsigned_abs())
+}
+
 fn queue(name: &[u8]) -> Interval {
     Interval::prefix([name, b"/"].concat().into())
 }
@@ -402,5 +407,16 @@ fn delete(key: Bytes) -> DeleteRange {
     DeleteRange {
         interval: Interval::Key(key),
         prev_kv: false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_has_the_sign_of_its_lease_id() {
+        assert_eq!(key_suffix(LeaseId(26)), "/1a");
+        assert_eq!(key_suffix(LeaseId(-26)), "/-1a");
     }
 }

@@ -3,6 +3,7 @@
 //! Any user can call it, and sees only what that user is allowed to read.
 
 use super::call::{Briefing, Call, Client, Service, Terms};
+use super::election::key_suffix;
 use super::errors::{Code, Status};
 use super::maintenance::Standing;
 use super::permissions::Request;
@@ -268,7 +269,7 @@ fn visible_leases(
 
 /// Returns the lock or election entry for a leased key, or `None` for any other or deleted key.
 fn claim(reader: &Reader, key: Bytes, lease: LeaseId) -> Result<Option<ListedClaim>, Status> {
-    if key.len() > KEY_BYTES_MAX || !key.ends_with(format!("/{:x}", lease.0).as_bytes()) {
+    if key.len() > KEY_BYTES_MAX || !key.ends_with(key_suffix(lease).as_bytes()) {
         return Ok(None);
     }
 
