@@ -179,10 +179,13 @@ impl Scanner<'_> {
     /// Skips from an invalid frame to the next aligned offset that holds a valid frame header.
     /// Returns `false` if there is none.
     pub fn resume(&mut self) -> Result<bool, Error> {
+        // A truncated file can end far before the limit.
+        let file_len = self.segment.file.len().unwrap_or(self.limit);
+
         loop {
             self.position += ALIGN_BYTES;
             let offset = self.position;
-            if offset + frame::HEADER_BYTES as u64 > self.limit {
+            if offset >= file_len || offset + frame::HEADER_BYTES as u64 > self.limit {
                 self.position = self.limit;
                 return Ok(false);
             }
@@ -220,5 +223,27 @@ impl Scanner<'_> {
 
         let at = (offset - self.buffer_start) as usize;
         Ok(&self.buffer[at..(at + len).min(self.buffer.len())])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_base::env::sim::{Fault, SimDisk};
+    use quorate_base::env::{Disk as _, OpenMode};
+
+    #[test]
+    fn search_for_frames_ends_with_a_truncated_file() {
+        let disk = SimDisk::new(1);
+        let file = disk.open("1.rev", OpenMode::CreateNew).unwrap();
+        file.write_all_at(&[1; 90], 0).unwrap();
+
+        // One buffer takes two reads, because the second one finds the end of the file.
+        disk.inject(Fault::ReadFails(2));
+        let segment = Opened::new(&*file, "1.rev", 1, 0);
+        let visited = segment.visit_intact(16 << 20, &mut |_| panic!("there is no frame"));
+
+        visited.unwrap();
+        assert!(disk.has_fault(), "it read past the end of the file");
     }
 }
