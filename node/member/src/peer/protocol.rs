@@ -94,9 +94,8 @@ impl PeerMessage {
     pub const fn presumes_support(&self) -> bool {
         matches!(
             self,
-            // These respond to requests of the same protocol.
+            // This responds to a request of the same protocol.
             Self::ForwardRefused { why: ForwardRefusal::Lost, .. }
-            | Self::Values { .. }
             // Every member has reported that it supports a higher feature level.
             | Self::RaiseFeatureLevel
             // Receipts are turned on only for a leader that supports them.
