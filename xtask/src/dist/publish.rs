@@ -180,4 +180,19 @@ mod tests {
             assert!(parse_repository(bad).is_err(), "{bad}");
         }
     }
+
+    #[test]
+    fn url_needs_https_and_has_no_spaces() {
+        let good = "https://example.com/quorate/v1";
+        assert_eq!(parse_url(good).unwrap(), good);
+
+        for bad in [
+            "",
+            "https://",
+            "http://example.com",
+            "https://a.example/b c",
+        ] {
+            assert!(parse_url(bad).is_err(), "{bad}");
+        }
+    }
 }
