@@ -219,7 +219,7 @@ impl Service {
             settings,
         });
 
-        service.start_reporting();
+        service.register_health_report();
         service
     }
 

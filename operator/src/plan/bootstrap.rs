@@ -35,7 +35,9 @@ fn next_step(facts: &Facts) -> Result<Step, Note> {
     let Some(cluster_uuid) = record.cluster_uuid else {
         return begin(facts);
     };
-    // Only an adoption records a UUID without a bootstrap record.
+
+    // The bootstrap record advances from `Pending` through `Issued` to `Done`. Only an adoption
+    // records a UUID without one.
     let Some(latch) = &record.bootstrap else {
         return adopt::finish(facts, cluster_uuid);
     };

@@ -1,8 +1,9 @@
-//! Provides an empty volume for a new member, at a pod ordinal that may still have an old one.
+//! Provides a volume for a new member, at a pod ordinal that may still have an old one.
 //!
-//! The volume of a current member is never deleted. One without ownership annotations is deleted
-//! only if the recorded operation names it. Otherwise it is adopted if its node reports that it is
-//! empty, and left to the user if not. Assumes that the membership is known.
+//! The volume of a current member is deleted only if that member has another at its own ordinal.
+//! One without ownership annotations is deleted only if the recorded operation names it. Otherwise
+//! it is adopted if its node reports that it is empty, and left to the user if not. Assumes that
+//! the membership is known.
 
 use super::objects::raise_to;
 use super::{Decision, Facts, Reason, Step, note};

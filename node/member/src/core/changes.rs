@@ -30,7 +30,8 @@ enum StrictChange {
 
 impl Core {
     /// Checks a change and proposes its first entry. Returns the step that the call then waits for,
-    /// or `None` if the change is already in effect. After an error, nothing was proposed.
+    /// or `None` if the call has `expected` and its change is already in effect. After an error,
+    /// nothing was proposed.
     pub(super) fn start_change(&mut self, request: &MemberRequest) -> Result<Option<Step>, Held> {
         // The checks below read the applied state, so it must include earlier leaders' entries.
         if self.applying.term() != self.raft.term() {
@@ -44,7 +45,8 @@ impl Core {
             return Err(Held::Later);
         }
 
-        // This comes before the check of `expected`, so that a retry of a completed call succeeds.
+        // This comes before the check of `expected`, so that a compare-and-set call can be retried.
+        // Without `expected`, a completed change is checked like a new one.
         let MemberRequest { caller, change } = request;
         if self.is_in_effect(change) {
             return Ok(None);

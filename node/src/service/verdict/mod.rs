@@ -60,7 +60,7 @@ impl Service {
     }
 
     /// Makes the member send this service's report with each ping.
-    pub(super) fn start_reporting(self: &Arc<Self>) {
+    pub(super) fn register_health_report(self: &Arc<Self>) {
         let service = Arc::downgrade(self);
         let reporter = move || Some(encoded(&service.upgrade()?.report_for_peers()).into());
         self.handle.set_health_reporter(Arc::new(reporter));

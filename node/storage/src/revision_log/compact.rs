@@ -379,7 +379,7 @@ impl Compactor {
             // If the file cannot be removed here, the next startup removes it.
             let _ = shared.disk.remove(&run.output.path);
         }
-        run.forget_rows(shared);
+        run.update_row_counts(shared);
 
         for segment in input_ids.iter().filter(|id| shared.damage.remove(**id)) {
             mark!("history: a damaged segment is rewritten");

@@ -310,7 +310,7 @@ impl Run {
     }
 
     /// Subtracts the dropped records from each metadata row's count, and removes rows with none.
-    pub fn forget_rows(&mut self, shared: &Shared) {
+    pub fn update_row_counts(&mut self, shared: &Shared) {
         let mut rows = shared.rows.lock();
         for (name, dropped) in std::mem::take(&mut self.dropped) {
             if let Some(row) = rows.get_mut(&name) {

@@ -531,7 +531,7 @@ fn create_segment(
     };
     let offset = header.bytes() as u32;
 
-    // Running out of space is not fatal here, because this start has acknowledged nothing yet.
+    // Allocate first, so that a full disk fails this start with `NoSpace`, and not as a bad device.
     let at_least = segment_bytes_for(0, header.bytes());
     files.provide(&[options.segment_bytes.max(at_least)])?;
     Ok((files.begin(options, at_least, header)?, offset))
