@@ -25,29 +25,29 @@ public class Main {
     try (var client = Client.builder().endpoints("http://" + endpoint).build()) {
       var kv = client.getKVClient();
       kv.put(key, bytes("hello")).get();
-      var seen = kv.get(key).get().getKvs().get(0);
-      System.out.println("read: " + seen.getValue());
+      var seen = kv.get(key).get().getKvs().getFirst();
+      IO.println("read: " + seen.getValue());
 
       // Write only if nobody else has since we read.
       var unchanged = new Cmp(key, Cmp.Op.EQUAL, CmpTarget.modRevision(seen.getModRevision()));
       var put = Op.put(key, bytes("hello, world"), PutOption.DEFAULT);
       for (var label : List.of("swapped: ", "swapped again: ")) {
-        System.out.println(label + kv.txn().If(unchanged).Then(put).commit().get().isSucceeded());
+        IO.println(label + kv.txn().If(unchanged).Then(put).commit().get().isSucceeded());
       }
 
       // A watch that begins behind what we have read misses nothing.
       var changed = new CompletableFuture<WatchResponse>();
       var from = WatchOption.builder().withRevision(seen.getModRevision() + 1).build();
-      try (var watcher = client.getWatchClient().watch(key, from, changed::complete)) {
-        var change = changed.get(30, TimeUnit.SECONDS).getEvents().get(0);
-        System.out.println("watched: " + change.getKeyValue().getValue());
+      try (var _ = client.getWatchClient().watch(key, from, changed::complete)) {
+        var change = changed.get(30, TimeUnit.SECONDS).getEvents().getFirst();
+        IO.println("watched: " + change.getKeyValue().getValue());
       }
 
       // A key with a lease goes when that expires or is revoked.
       var lease = client.getLeaseClient().grant(60).get().getID();
       kv.put(key, bytes("for now"), PutOption.builder().withLeaseId(lease).build()).get();
       client.getLeaseClient().revoke(lease).get();
-      System.out.println("keys after the lease: " + kv.get(key).get().getCount());
+      IO.println("keys after the lease: " + kv.get(key).get().getCount());
     }
   }
 }

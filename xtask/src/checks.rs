@@ -98,7 +98,10 @@ pub fn kubernetes_types() -> Result<()> {
         shell::root().join("xtask/kubernetes-types/main.go"),
         folder.join("main.go"),
     )?;
-    let module = format!("module types\ngo 1.26\nrequire k8s.io/client-go {KUBERNETES_MODULES}\n");
+    let module = format!(
+        "module types\ngo {}\nrequire k8s.io/client-go {KUBERNETES_MODULES}\n",
+        go::VERSION
+    );
     std::fs::write(folder.join("go.mod"), module)?;
     let table = shell::with_progress("Go", || go::run(&folder, &["run", "."]))?;
     Ok(std::fs::write(

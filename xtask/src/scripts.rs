@@ -24,7 +24,7 @@ pub fn run() -> Result<()> {
     packages::need("shellcheck", "shellcheck")?;
     let actionlint = conda::required("actionlint", "1.7.12", "actionlint")?;
     shell::run(&actionlint.to_string_lossy(), &[])?;
-    let options = ["-fsyntax-only", "-Wall", "-Wextra", "-Werror"];
+    let options = ["-std=gnu23", "-fsyntax-only", "-Wall", "-Wextra", "-Werror"];
     check(Path::new("cc"), &options, &with(&[".c"]))?;
     let shell_scripts = with(&[".sh", ".ci/run", "/postinst", "/prerm"]);
     check(
@@ -106,7 +106,8 @@ fn go_file(file: &str) -> Result<()> {
     // `go vet` needs a module, so copy a standalone Go file into a temporary one.
     let module = shell::target().join("lint/go");
     std::fs::create_dir_all(&module)?;
-    std::fs::write(module.join("go.mod"), "module lint\n\ngo 1.26\n")?;
+    let module_file = format!("module lint\n\ngo {}\n", go::VERSION);
+    std::fs::write(module.join("go.mod"), module_file)?;
     std::fs::copy(&path, module.join("main.go"))?;
     go::run(&module, &["mod", "tidy"])?;
     vet(&module).with_context(|| file.to_owned()).map(drop)
@@ -128,7 +129,7 @@ fn javascript(files: &[&str]) -> Result<()> {
     let mut plain = sources(files);
     plain.retain(|file| !file.ends_with(".ts") && !file.ends_with(".tsx"));
     let types = format!("{CONFIG}/node_modules/@types");
-    let options = "--allowJs --checkJs --noEmit --strict --skipLibCheck --module nodenext --target es2023 --types node --typeRoots";
+    let options = "--allowJs --checkJs --noEmit --strict --skipLibCheck --module nodenext --target es2025 --types node --typeRoots";
     let options = Vec::from_iter(options.split(' ').chain([types.as_str()]));
     check(&bin.join("tsc"), &options, &plain)
 }

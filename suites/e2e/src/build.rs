@@ -54,7 +54,7 @@ fn install(cache: &Path, program: &Program, target: &Path) -> Result<()> {
         Source::Ours { module, text } => {
             let folder = source_folder(cache, program);
             std::fs::write(folder.join("main.go"), text)?;
-            let mut module_file = "module e2e\n\ngo 1.26\n".to_owned();
+            let mut module_file = format!("module e2e\n\ngo {}\n", go::VERSION);
             if !module.is_empty() {
                 module_file.push_str(&format!("\nrequire {module} v{}\n", program.version));
             }

@@ -15,7 +15,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 const MOTO: &str = "5.2.7";
-const AZURITE: &str = "3.35.0";
+const AZURITE: &str = "3.38.0";
 const MEMBER_PORT: u16 = 26_900;
 const SERVER_PORT: u16 = 26_950;
 

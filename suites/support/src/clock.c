@@ -7,10 +7,10 @@
 
 int clock_gettime(clockid_t clock, struct timespec *time) {
   int result = (int)syscall(SYS_clock_gettime, clock, time);
-  const char *path = clock == CLOCK_REALTIME ? getenv("CLOCK_SHIFT") : NULL;
+  const char *path = clock == CLOCK_REALTIME ? getenv("CLOCK_SHIFT") : nullptr;
   int file = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
   if (file >= 0) {
-    char seconds[32] = {0};
+    char seconds[32] = {};
     if (read(file, seconds, sizeof seconds - 1) > 0) {
       time->tv_sec += atol(seconds);
     }

@@ -7,8 +7,7 @@
 #define CORES 1
 #endif
 
-int sched_getaffinity(pid_t process, size_t bytes, cpu_set_t *allowed) {
-  (void)process;
+int sched_getaffinity(pid_t, size_t bytes, cpu_set_t *allowed) {
   memset(allowed, 0, bytes);
   for (size_t core = 0; core < CORES; core++) {
     CPU_SET_S(core, bytes, allowed);

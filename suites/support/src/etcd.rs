@@ -17,9 +17,6 @@ const OLD_VERSION: &str = "3.4.16";
 /// The newest release of etcd's load tool that is published as a module.
 const BENCHMARK_VERSION: &str = "3.7.1";
 
-/// The Go version that etcd's `go.mod` requires. The wrapper modules declare the same one.
-const GO_NEEDED: &str = "1.26.0";
-
 /// The etcd server that Quorate is compared with, and the etcdctl that is run against both.
 pub struct Oracle {
     /// The path of the etcd binary.
@@ -216,7 +213,8 @@ fn build_package(cache: &Path, program: &Program, package: &str) -> Result<PathB
     println!("{what}");
     std::fs::write(source.join("main.go"), program.main)?;
     let module = format!(
-        "module wrapper\n\ngo {GO_NEEDED}\n\nrequire {}\n",
+        "module wrapper\n\ngo {}\n\nrequire {}\n",
+        go::VERSION,
         program.require
     );
     std::fs::write(source.join("go.mod"), module)?;

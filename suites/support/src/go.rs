@@ -12,8 +12,10 @@ use std::process::Command;
 
 /// The version of the Go modules of Kubernetes 1.37.
 pub const KUBERNETES_MODULES: &str = "v0.37.4";
+/// The Go version that our modules require, including the generated ones.
+pub const VERSION: &str = "1.27.0";
 /// The Go release to download if the installed Go is too old to download toolchains itself.
-const GO_RELEASE: &str = "1.26.8";
+const GO_RELEASE: &str = "1.27.5";
 /// The first minor version of Go 1 that downloads the toolchain that a module requires.
 const GO_FETCHES_ITSELF: u32 = 21;
 

@@ -32,7 +32,10 @@
 #endif
 
 // Each thread delays one call at a time.
-enum { THREADS = 8, STEP_MS = 10, LATENCY_US = 1000, THREAD_IDS = 1 << 22 };
+constexpr int THREADS = 8;
+constexpr int STEP_MS = 10;
+constexpr int LATENCY_US = 1000;
+constexpr int THREAD_IDS = 1 << 22;
 
 static int listener;
 static const char *data_dir = "";
@@ -40,8 +43,8 @@ static char delay_path[4096];
 static char delayed_path[4096];
 
 // Returns whether the file that a call syncs has a path with this prefix.
-static int is_below(const struct seccomp_notif *call, const char *prefix) {
-    char link[64], path[4096] = {0};
+static bool is_below(const struct seccomp_notif *call, const char *prefix) {
+    char link[64], path[4096] = {};
     snprintf(link, sizeof link, "/proc/%u/fd/%d", call->pid, (int)call->data.args[0]);
     return readlink(link, path, sizeof path - 1) >= 0 && strstr(path, prefix) == path;
 }
@@ -50,7 +53,7 @@ static long delay_ms(const struct seccomp_notif *call) {
     long ms = 0;
     char name[64], directory[4096];
     FILE *file = fopen(delay_path, "r");
-    if (file == NULL) return 0;
+    if (file == nullptr) return 0;
     int fields = fscanf(file, "%ld %63s", &ms, name);
     fclose(file);
     if (fields < 2) return ms;
@@ -67,7 +70,7 @@ static long newly_written(unsigned thread) {
     long before = written[thread];
     snprintf(path, sizeof path, "/proc/%u/task/%u/io", thread, thread);
     FILE *file = fopen(path, "r");
-    if (file == NULL) return 0;
+    if (file == nullptr) return 0;
     if (fscanf(file, "rchar: %*d wchar: %ld", &written[thread]) != 1) written[thread] = before;
     fclose(file);
     return written[thread] > before ? written[thread] - before : 0;
@@ -89,9 +92,9 @@ static void wait_for_disk(const struct seccomp_notif *call, long bytes_per_us) {
     usleep(queued_us + LATENCY_US);
 }
 
-static void *supervise(void *unused) {
+static void *supervise(void *) {
     for (;;) {
-        struct seccomp_notif call = {0};
+        struct seccomp_notif call = {};
         // These calls fail if the waiting thread was interrupted. It then repeats its sync.
         if (ioctl(listener, SECCOMP_IOCTL_NOTIF_RECV, &call) != 0) continue;
         for (long waited_ms = 0; waited_ms < delay_ms(&call); waited_ms += STEP_MS) {
@@ -101,7 +104,7 @@ static void *supervise(void *unused) {
         struct seccomp_notif_resp go_on = {.id = call.id, .flags = SECCOMP_USER_NOTIF_FLAG_CONTINUE};
         ioctl(listener, SECCOMP_IOCTL_NOTIF_SEND, &go_on);
     }
-    return unused;
+    unreachable();
 }
 
 int main(int argc, char **argv) {
@@ -126,8 +129,8 @@ int main(int argc, char **argv) {
     if (child == 0) {
         prctl(PR_SET_PDEATHSIG, SIGKILL);
         pthread_t thread;
-        for (int count = 1; count < THREADS; count++) pthread_create(&thread, NULL, supervise, NULL);
-        supervise(NULL);
+        for (int count = 1; count < THREADS; count++) pthread_create(&thread, nullptr, supervise, nullptr);
+        supervise(nullptr);
     }
     argv[0] = PROGRAM;
     execv(PROGRAM, argv);

@@ -60,7 +60,7 @@ pub(crate) fn compile(source: &str, flags: &[&str], output: &Path) -> Result<()>
     output.parent().map(fs::create_dir_all).transpose()?;
     let source = shell::root().join("suites/support/src").join(source);
     let paths = ["-o", &output.to_string_lossy(), &source.to_string_lossy()];
-    shell::output("cc", &[flags, &paths].concat()).map(drop)
+    shell::output("cc", &[&["-std=gnu23"], flags, &paths].concat()).map(drop)
 }
 
 fn prefixed(server: &Server, prefix: &str, script: PathBuf) -> Result<Server> {
