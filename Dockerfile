@@ -6,7 +6,7 @@
 # `cargo xtask image` builds an equivalent image without a container engine, and the end-to-end tests use
 # that one. `cargo xtask packages` builds this file with buildah, and compares the two.
 
-FROM rust:1.95.0-slim-bookworm AS build
+FROM rust:1.100.1-slim-bookworm AS build
 RUN apt-get update && \
     apt-get install -y --no-install-recommends ca-certificates gcc libc6-dev && \
     rm -rf /var/lib/apt/lists/*

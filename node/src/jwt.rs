@@ -335,7 +335,8 @@ mod tests {
 
     #[test]
     fn public_key_verifies_and_is_never_used_as_hmac_secret() {
-        let [key, other] = [(); 2].map(|()| rcgen::KeyPair::generate().unwrap());
+        let [key, other] =
+            [(); 2].map(|()| rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
         let verifier = open("ES256", None, Some(key.public_key_pem())).unwrap();
         let token = |method, pem| {
             open(method, Some(pem), None)

@@ -60,7 +60,9 @@ impl Cluster {
             repair.remnants.push(Remnant {
                 id: entry.id,
                 previous: disk.term_at(before).filter(|_| loss.has_header(before)),
-                payload: Some(entry.payload.clone()).filter(|_| loss.has_payload(entry.id.index)),
+                payload: loss
+                    .has_payload(entry.id.index)
+                    .then(|| entry.payload.clone()),
             });
         }
         let intact = disk

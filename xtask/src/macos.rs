@@ -1,14 +1,13 @@
 //! `cargo xtask macos`: checks on Linux that the binary compiles for Apple silicon.
 //!
-//! The compiler and its standard library come from conda-forge. Zig compiles the C code of ring,
-//! because it includes the headers of macOS. Linking would need Apple's SDK.
+//! Zig compiles the C code of ring and mimalloc, because it includes the headers of macOS. Linking
+//! would need Apple's SDK.
 
 use anyhow::{Context, Result};
 use quorate_support::{conda, shell};
 use std::os::unix::fs::PermissionsExt;
 
 const TARGET: &str = "aarch64-apple-darwin";
-const RUST: &str = "1.96.0";
 const ZIG: &str = "0.15.2";
 /// Zig has its own names for targets, so this drops the ones that the `cc` crate passes.
 const CC: &str = r#"#!/bin/sh
@@ -20,16 +19,13 @@ exec zig cc -target aarch64-macos "$@"
 "#;
 
 pub fn run() -> Result<()> {
-    let packages = [
-        format!("rust=={RUST}"),
-        format!("rust-std-{TARGET}=={RUST}"),
-        format!("zig=={ZIG}"),
-    ];
-    let prefix = conda::environment(&format!("macos-{RUST}-{ZIG}"), &packages)
+    shell::run("rustup", &["target", "add", TARGET])?;
+    let prefix = conda::environment(&format!("macos-{ZIG}"), &[format!("zig=={ZIG}")])
         .context("this check needs micromamba")?;
     let cc = prefix.join("bin/macos-cc");
     std::fs::write(&cc, CC)?;
     std::fs::set_permissions(&cc, PermissionsExt::from_mode(0o755))?;
+
     let path = format!("{}/bin:{}", prefix.display(), std::env::var("PATH")?);
     let target = shell::target().join("macos");
     let env = [

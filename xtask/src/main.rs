@@ -33,6 +33,8 @@ use quorate_suites::{
 use quorate_support::{etcd, notices, releases};
 use std::path::PathBuf;
 use std::process::ExitCode;
+#[cfg(test)]
+use workspace_hack as _;
 
 /// Runs Quorate's checks, generators, simulations and comparisons with etcd.
 #[derive(Parser)]

@@ -191,7 +191,7 @@ mod tests {
     use rcgen::{CertificateParams, DnType, KeyPair, SerialNumber};
 
     fn issued() -> CertificateDer<'static> {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let names = ["db.example", "*.peers.example", "10.0.0.7", "::1"];
         let mut params = CertificateParams::new(names.map(str::to_owned)).unwrap();
         params

@@ -20,6 +20,10 @@ static ALGORITHMS: [&dyn SignatureVerificationAlgorithm; 3] =
 
 /// Returns ring's provider with P-521 added. It leaks two short lists, so call it once.
 pub(super) fn provider() -> CryptoProvider {
+    #[expect(
+        deprecated,
+        reason = "docs/internals/dependencies.md says why we use ring"
+    )]
     let ring = ring::default_provider();
     let known = ring.signature_verification_algorithms;
     // TLS 1.2 schemes fix only the hash, not the curve, so add P-521 to the other ECDSA schemes.

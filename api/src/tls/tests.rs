@@ -22,7 +22,7 @@ fn chain(changes: &[Change]) -> (Trust, Vec<CertificateDer<'static>>) {
     let mut parent = None;
     for (position, change) in changes.iter().enumerate() {
         let mut params = CertificateParams::default();
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         params.serial_number = Some((position as u64 + 1).into());
         params.distinguished_name = DistinguishedName::new();
         params
@@ -125,7 +125,10 @@ fn a_revoked_intermediate_ca_admits_no_client() {
         }],
         key_identifier_method: KeyIdMethod::Sha256,
     };
-    let issuer = Issuer::new(CertificateParams::default(), KeyPair::generate().unwrap());
+    let issuer = Issuer::new(
+        CertificateParams::default(),
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+    );
     let list = list.signed_by(&issuer).unwrap();
     trust.revoke("revoked.crl", list.der()).unwrap();
     let failure = trust.accepts_client(&ders, NOW_S).unwrap_err();

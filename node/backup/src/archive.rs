@@ -66,8 +66,8 @@ impl Archive {
 
     pub(crate) fn seal(&self, name: &str, plain: &[u8], rng: &Mutex<Box<dyn Rng>>) -> Bytes {
         let mut salt = [0; 32];
-        for word in salt.chunks_exact_mut(8) {
-            word.copy_from_slice(&rng.lock().next_u64().to_le_bytes());
+        for word in salt.as_chunks_mut().0 {
+            *word = rng.lock().next_u64().to_le_bytes();
         }
         envelope::seal(name, plain, &self.keys, salt).into()
     }

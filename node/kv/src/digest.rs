@@ -62,8 +62,9 @@ impl Digest {
         // The lengths come first, so that no two records produce the same bytes.
         let lengths = [kind, key.len() as u64, value.len() as u64];
         let mut head = [0; 72];
-        for (place, number) in head.chunks_exact_mut(8).zip(lengths.iter().chain(&numbers)) {
-            place.copy_from_slice(&number.to_le_bytes());
+        let (places, _) = head.as_chunks_mut();
+        for (place, number) in places.iter_mut().zip(lengths.iter().chain(&numbers)) {
+            *place = number.to_le_bytes();
         }
         let crc = crc32c(&head);
         let crc = crc32c_append(crc, key);

@@ -196,7 +196,7 @@ impl<'a> Stopwatch<'a> {
             |until_ms| (until_ms <= now_ms).then_some(now_ms + WARNING_INTERVAL_MS);
         let quiet = &timers.quiet_until_ms;
         if quiet
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, start_quiet_period)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, start_quiet_period)
             .is_ok()
         {
             // Tools for etcd search the log for the prefix `request stats`.

@@ -43,11 +43,14 @@ mod tests {
 
     #[test]
     fn key_converted_to_sec1_still_matches_its_certificate() {
-        let made = rcgen::generate_simple_self_signed(["a".to_owned()]).unwrap();
-        let pem = sec1_pem(&made.signing_key.serialize_pem()).unwrap();
+        let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+        let certificate = rcgen::CertificateParams::default()
+            .self_signed(&pair)
+            .unwrap();
+        let pem = sec1_pem(&pair.serialize_pem()).unwrap();
         assert!(pem.starts_with("-----BEGIN EC "));
         let key = files::private_key("key", pem.as_bytes()).unwrap();
-        let chain = files::certificates("crt", made.cert.pem().as_bytes()).unwrap();
+        let chain = files::certificates("crt", certificate.pem().as_bytes()).unwrap();
         files::pair(&provider(), ("crt", chain), ("key", key)).unwrap();
     }
 }

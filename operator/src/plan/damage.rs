@@ -44,7 +44,7 @@ pub(super) fn hold(facts: &Facts, step: &Step) -> Option<Note> {
     let message = format!(
         "The data of {} is kept, because it may have the only intact copy of a record. {}",
         facts.pod(slot),
-        report(facts, Some(slot).filter(|_| !is_stale))?
+        report(facts, (!is_stale).then_some(slot))?
     );
     Some(note(Reason::DataDamaged, message))
 }

@@ -145,7 +145,7 @@ fn draw(tape: &mut Tape, options: &Options, seen: &Keys, value: String) -> Reque
             reading: at,
         },
         4 => Request::Delete {
-            key: Some(key).filter(|_| tape.chance(800)),
+            key: tape.chance(800).then_some(key),
         },
         5..7 => Request::Swap {
             modified: seen.get(&key).map_or(0, |entry| entry.modified),
@@ -153,7 +153,7 @@ fn draw(tape: &mut Tape, options: &Options, seen: &Keys, value: String) -> Reque
             value,
         },
         _ => Request::Read {
-            key: Some(key).filter(|_| tape.chance(300)),
+            key: tape.chance(300).then_some(key),
             at,
             serializable: tape.chance(200),
         },

@@ -271,7 +271,8 @@ fn disturb_connections(world: &World, is_silent: bool, tape: &mut Tape) {
     let network = &world.network;
     let dns = one_of(tape, &[Dns::Works, Dns::Fails, Dns::IsSilent]);
     network.set_dns(dns);
-    let slow = Some(world.any_machine(tape)).filter(|_| tape.chance(300));
+    let candidate = world.any_machine(tape);
+    let slow = tape.chance(300).then_some(candidate);
     if let Some(machine) = slow {
         machine.note("has a slow link");
         network.throttle(machine.address, tape.between(5_000, 100_000));

@@ -41,6 +41,8 @@ use run::Run;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Duration;
+#[cfg(test)]
+use workspace_hack as _;
 
 // The command is named `cargo xtask`, because that name appears in every usage line.
 #[derive(Parser)]

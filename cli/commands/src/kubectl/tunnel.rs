@@ -180,8 +180,7 @@ async fn credentials(cluster: &Cluster, folder: &Path) -> Result<Option<TlsArgs>
         let path = folder.join(entry);
         std::fs::write(&path, pem).ok().map(|()| path)
     };
-    let [cert, key] =
-        ["tls.crt", "tls.key"].map(|entry| Some(entry).filter(|_| has_pair).and_then(file));
+    let [cert, key] = ["tls.crt", "tls.key"].map(|entry| has_pair.then_some(entry).and_then(file));
     let mut tls = TlsArgs::of_files(file("ca.crt"), cert, key);
     tls.server_name = Some(format!("{name}-client.{}.svc", cluster.namespace));
     Ok(Some(tls))

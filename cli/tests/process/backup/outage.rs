@@ -50,7 +50,7 @@ fn overflow_the_hold(sh: &Shell, port: u16) {
 
 /// Returns a self-signed certificate with its key, and the certificate of another CA.
 fn certificates() -> ([String; 2], String) {
-    let key = rcgen::KeyPair::generate().expect("a key");
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let signed = |name: &str| {
         let mut params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).expect("a name");
         // `openssl req -x509` marks a self-signed certificate as a CA.

@@ -87,7 +87,7 @@ impl Uploader {
         }
 
         // No other history was found in the timeline, so try to append to it.
-        self.frontier = Some(frontier).filter(|_| can_append);
+        self.frontier = can_append.then_some(frontier);
         // Another timeline has declared this one ended. Upload a log promptly to disprove that.
         self.is_hurried |= catalog.is_replaced(listed);
         if can_append && self.upload(archive, log, true)? {

@@ -44,8 +44,9 @@ impl Manifest {
             1 => Some((mark(&fixed[40..])?, records::snapshot_meta(meta)?)),
             _ => None,
         };
-        let segments = listed.chunks_exact(32);
-        let segments = segments
+        let (entries, _) = listed.as_chunks::<32>();
+        let segments = entries
+            .iter()
             .map(|entry| (u32_at(entry, 0), u64_at(entry, 8)))
             .collect();
         Some(Self {

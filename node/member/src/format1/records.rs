@@ -155,8 +155,8 @@ pub fn membership(from: &mut Reader<'_>) -> Option<Membership> {
     let counts: [u8; 8] = from.read().ok()?;
     let mut set = |at: usize| -> Option<BTreeSet<MemberId>> {
         let count = usize::from(u16::from_le_bytes([counts[at], counts[at + 1]]));
-        let ids = from.take(8 * count).ok()?.chunks_exact(8);
-        Some(ids.map(|id| MemberId(u64_at(id, 0))).collect())
+        let (ids, _) = from.take(8 * count).ok()?.as_chunks::<8>();
+        Some(ids.iter().map(|id| MemberId(u64_at(id, 0))).collect())
     };
     let voters = set(0)?;
     let outgoing = set(2)?;

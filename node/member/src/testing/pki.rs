@@ -38,7 +38,8 @@ impl TestCa {
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate().expect("a certificate of a test");
+        let key =
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a certificate of a test");
         let pem = params
             .self_signed(&key)
             .expect("a certificate of a test")
@@ -94,7 +95,8 @@ impl TestCa {
         params.not_after = date_time_ymd(years.end, 1, 1);
         params.use_authority_key_identifier_extension = true;
         params.extended_key_usages = purposes.to_vec();
-        let key = KeyPair::generate().expect("a certificate of a test");
+        let key =
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a certificate of a test");
         TestLeaf {
             cert: params
                 .signed_by(&key, &self.issuer)

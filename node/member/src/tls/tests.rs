@@ -408,7 +408,7 @@ fn trusted_ca_is_accepted_as_a_client_certificate_while_valid() {
         (2100, false, false),
     ] {
         let mut params = rcgen::CertificateParams::default();
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
         params.not_after = rcgen::date_time_ymd(last_year, 1, 1);
         let cert = params.self_signed(&key).unwrap().pem();

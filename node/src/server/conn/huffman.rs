@@ -57,9 +57,9 @@ pub fn encode(text: &str) -> Vec<u8> {
     };
 
     let bits = String::from_iter(text.bytes().map(code_of)) + "1111111";
-    let bytes = bits.as_bytes().chunks_exact(8);
-    let byte = |bits: &[u8]| bits.iter().fold(0, |byte, bit| byte << 1 | bit & 1);
-    bytes.map(byte).collect()
+    let (bytes, _) = bits.as_bytes().as_chunks();
+    let byte = |bits: &[u8; 8]| bits.iter().fold(0, |byte, bit| byte << 1 | bit & 1);
+    bytes.iter().map(byte).collect()
 }
 
 #[cfg(test)]

@@ -364,7 +364,7 @@ impl Held {
         // Other threads reserve concurrently, so check and add to the total in one atomic update.
         let grown = |all| allows(Usage { all, ..usage }).then(|| all + amount);
         let pooled = &share.budget.pooled;
-        let pooled_update = pooled.fetch_update(Ordering::SeqCst, Ordering::SeqCst, grown);
+        let pooled_update = pooled.try_update(Ordering::SeqCst, Ordering::SeqCst, grown);
 
         if pooled_update.is_ok() {
             self.add_pooled(account, amount);

@@ -180,13 +180,14 @@ impl Manifest {
             meta: meta.to_vec(),
         });
 
-        let listed = |entry: &[u8]| Listed {
+        let listed = |entry: &[u8; LISTED_BYTES]| Listed {
             id: u32_at(entry, 0),
             nonce: u64_at(entry, 8),
             len: u64_at(entry, 16),
             compacted_at: u64_at(entry, 24),
         };
-        let segments: Vec<_> = segments.chunks_exact(LISTED_BYTES).map(listed).collect();
+        let (entries, _) = segments.as_chunks();
+        let segments: Vec<_> = entries.iter().map(listed).collect();
 
         // The last segment is the active one. All others are sealed, so they have a length.
         let next_segment = u32_at(body, 24);

@@ -319,10 +319,8 @@ pub(super) fn read_chunk_table(
         return Err(corrupt());
     }
 
-    Ok(body[TABLE_FIXED_BYTES..]
-        .chunks_exact(4)
-        .map(|sum| u32_at(sum, 0))
-        .collect())
+    let (sums, _) = body[TABLE_FIXED_BYTES..].as_chunks::<4>();
+    Ok(sums.iter().map(|sum| u32_at(sum, 0)).collect())
 }
 
 /// Verifies every frame of a sealed segment: records, index and chunk table. This is the last check

@@ -125,7 +125,7 @@ impl Contents {
         let (table, mut sums) = rest.split_at_checked(table_len).ok_or_else(damaged)?;
 
         let mut files = Vec::with_capacity(file_count);
-        for entry in table.chunks_exact(FILE_BYTES) {
+        for entry in table.as_chunks::<FILE_BYTES>().0 {
             let len = u64_at(entry, 8);
             let sums_len = usize::try_from(len.div_ceil(CHUNK_BYTES as u64))
                 .ok()
@@ -133,10 +133,8 @@ impl Contents {
                 .ok_or_else(damaged)?;
             let (file_sums, later) = sums.split_at_checked(sums_len).ok_or_else(damaged)?;
             sums = later;
-            let sums = file_sums
-                .chunks_exact(4)
-                .map(|sum| u32_at(sum, 0))
-                .collect();
+            let (file_sums, _) = file_sums.as_chunks::<4>();
+            let sums = file_sums.iter().map(|sum| u32_at(sum, 0)).collect();
             let nonce = u64_at(entry, 0);
             let compacted_at = u64_at(entry, 16);
             files.push(SnapshotFile {

@@ -200,6 +200,10 @@ fn tls_config(files: &Files) -> Result<ClientConfig> {
         roots.add(authority?)?;
     }
     let chain = CertificateDer::pem_file_iter(certificate)?.collect::<Result<_, _>>()?;
+    #[expect(
+        deprecated,
+        reason = "docs/internals/dependencies.md says why we use ring"
+    )]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?

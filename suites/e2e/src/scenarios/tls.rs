@@ -187,7 +187,7 @@ fn logged(cluster: &Cluster, slot: usize, port: &str, kind: &str) -> Result<()> 
 /// that is valid only for another port.
 fn refuses_strangers(kube: &Kube, cluster: &Cluster, client: &Client, folder: &Path) -> Result<()> {
     let genuine = Files::of(cluster, folder, &credentials(cluster), "genuine")?;
-    let foreign_key = KeyPair::generate()?;
+    let foreign_key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut foreign = CertificateParams::default();
     foreign.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let foreign = Issuer::new(foreign, foreign_key);
@@ -229,7 +229,7 @@ fn refuses_strangers(kube: &Kube, cluster: &Cluster, client: &Client, folder: &P
 }
 
 fn leaf(issuer: &Issuer<'_, KeyPair>, until_year: i32) -> Result<(String, String)> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = CertificateParams::default();
     params
         .distinguished_name

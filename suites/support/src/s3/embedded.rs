@@ -66,7 +66,12 @@ impl Embedded {
 
 fn acceptor([certificate, key]: &[String; 2]) -> Result<TlsAcceptor> {
     let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes())?];
-    let config = ServerConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+    #[expect(
+        deprecated,
+        reason = "docs/internals/dependencies.md says why we use ring"
+    )]
+    let provider = Arc::new(crypto::ring::default_provider());
+    let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_single_cert(chain, PrivateKeyDer::from_pem_slice(key.as_bytes())?)?;

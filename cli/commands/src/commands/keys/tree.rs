@@ -251,7 +251,7 @@ async fn total(client: &Client, request: &ChildrenRequest) -> Result<Page, Failu
 fn print(printer: &Printer, page: &Page) -> Result<(), Failure> {
     let row = |child: &Child| {
         let least = if child.is_partial { "≥" } else { "" };
-        let keys = Some(format!("{least}{}", child.keys)).filter(|_| child.is_folder);
+        let keys = child.is_folder.then(|| format!("{least}{}", child.keys));
         let name = if child.key.is_empty() {
             "(all)".to_owned()
         } else {
