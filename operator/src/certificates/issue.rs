@@ -62,7 +62,7 @@ impl Authority {
         now_s: i64,
         life_s: i64,
     ) -> Result<Self, IssueError> {
-        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384)?;
         let mut params = CertificateParams::default();
         // The CAs of a cluster need distinct names, because a leaf identifies its issuer by name.
         let cluster = &names.cluster;
@@ -150,7 +150,7 @@ impl Authority {
         now_s: i64,
         life_s: i64,
     ) -> Result<Issued, IssueError> {
-        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384)?;
         let mut params = CertificateParams::new(alternatives)?;
         params.distinguished_name = named(common_name);
         params.use_authority_key_identifier_extension = true;

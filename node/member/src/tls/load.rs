@@ -198,7 +198,7 @@ fn self_signed(
         let now = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_millis(clock.unix_ms());
         params.not_before = now - Duration::from_hours(1);
         params.not_after = now + Duration::from_hours(years.min(100) * 365 * 24);
-        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384)?;
         Ok((params.self_signed(&key)?, key))
     };
     let (leaf, key) =
