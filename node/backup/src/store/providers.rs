@@ -158,8 +158,10 @@ fn google(location: &Location, secrets: &Secrets) -> GoogleCloudStorageBuilder {
     if let Some(endpoint) = &location.access.endpoint {
         builder = builder.with_base_url(endpoint.trim_end_matches('/'));
     }
+    // Bulk deletes use the JSON API, which a server with only the XML API lacks.
     builder
         .with_bucket_name(&location.bucket)
+        .with_disable_bulk_delete(true)
         .with_retry(retry())
 }
 

@@ -121,7 +121,7 @@ fn check(provider: Provider, entries: &BTreeMap<&'static str, String>) -> Result
             "has no {missing}. It needs entries such as {lines}"
         ));
     }
-    // The library panics on a value that is not valid in an HTTP header.
+    // These values go into HTTP headers, and the library's error would not name the entry.
     let mut in_headers = entries.iter().filter(|(name, _)| **name != GOOGLE_KEY);
     match in_headers.find(|(_, value)| !value.bytes().all(|it| it.is_ascii_graphic())) {
         Some((name, _)) => Err(format!(
