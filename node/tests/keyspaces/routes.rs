@@ -73,6 +73,7 @@ async fn a_request_for_another_partition_is_rejected_and_nothing_is_stored() {
     for route in [
         "PUT /key/orders/1?ttl=60",
         "GET /key?prefix=orders/",
+        "GET /key/orders/é",
         "GET /watch/orders/1",
     ] {
         let answer = pool.lone.http(

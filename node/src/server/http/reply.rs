@@ -110,8 +110,8 @@ impl Problem {
     pub fn answering(mut self, head: &request::Parts) -> Response<Bytes> {
         let endpoint = routes::redirect(&self.message).and_then(|all| all.split(',').next());
         let location = endpoint.zip(head.uri.path_and_query());
-        let location =
-            location.and_then(|(to, path)| HeaderValue::try_from(format!("{to}{path}")).ok());
+        let location = location
+            .and_then(|(to, path)| HeaderValue::from_bytes(format!("{to}{path}").as_bytes()).ok());
         let Some(location) = location else {
             return self.into_response();
         };
