@@ -13,13 +13,19 @@ use std::io::Write;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-const KERNEL_EVENTS: [&str; 3] = ["raw_syscalls:sys_enter", "context-switches", "page-faults"];
-/// The functions of mimalloc that Rust's allocator calls.
-const ALLOCATORS: [&str; 3] = [
+const KERNEL_EVENTS: [&str; EVENTS] = ["raw_syscalls:sys_enter", "context-switches", "page-faults"];
+/// The functions of mimalloc that Rust's allocator calls. Those that zero or resize memory with an
+/// alignment above 16 bytes are left out.
+const ALLOCATORS: [&str; 6] = [
+    "mi_wmalloc_small",
+    "mi_malloc",
     "mi_malloc_aligned",
-    "mi_zalloc_aligned",
-    "mi_realloc_aligned",
+    "mi_wzalloc_small",
+    "mi_zalloc",
+    "mi_realloc",
 ];
+/// The number of events that one run counts. A processor has only a few hardware breakpoints.
+const EVENTS: usize = 3;
 
 /// The name of a request, the generator that sends it, and the generator's arguments.
 type Load<'a> = (&'a str, &'a Path, &'a str);
@@ -60,8 +66,9 @@ fn record(
     let server = &stage.servers[usize::from(which)];
     let mut figures = vec![Vec::new(); loads.len()];
     let offsets = allocator_offsets(&server.program)?;
-    // Allocations get a cluster of their own, because counting them slows the members down.
-    for offsets in [None].into_iter().chain(offsets.iter().map(Some)) {
+    // Allocations get clusters of their own, because counting them slows the members down.
+    let groups = offsets.iter().flat_map(|all| all.chunks(EVENTS));
+    for offsets in [None].into_iter().chain(groups.map(Some)) {
         let cluster = stage.start_secured(which, is_tls)?;
         // A lone client uses the first endpoint, so that must be the same role in every run.
         let leader = leader(&stage.tools.etcdctl, &cluster)?;
@@ -74,8 +81,12 @@ fn record(
     let heading = "per request: system calls, context switches, page faults, allocations";
     report.print_heading(Table::Counts, heading);
     for ((load, ..), figures) in loads.iter().zip(figures) {
-        let mut cells = Vec::from_iter(figures.iter().map(|figure| number(*figure, 1)));
-        cells.resize(4, "n/a".to_owned());
+        let (kernel, allocations) = figures.split_at(EVENTS);
+        let mut cells = Vec::from_iter(kernel.iter().map(|figure| number(*figure, 1)));
+        cells.push(match offsets {
+            Some(_) => number(allocations.iter().sum(), 1),
+            None => "n/a".to_owned(),
+        });
         let title = format!("{load}, {}", server.name);
         println!("{title:<40} {}", cells.join("  "));
         report.add(Table::Counts, &title, cells);
@@ -95,10 +106,10 @@ fn allocator_offsets(program: &Path) -> Result<Option<Vec<u64>>> {
     Ok(ALLOCATORS.iter().map(offset).collect())
 }
 
-/// Runs a load. Returns each kernel event per request, or with `offsets` the allocations.
+/// Runs a load. Returns each kernel event per request, or with `offsets` the calls of each function.
 fn count(
     cluster: &Cluster,
-    offsets: Option<&Vec<u64>>,
+    offsets: Option<&[u64]>,
     program: &Path,
     args: &str,
 ) -> Result<Vec<f64>> {
@@ -126,14 +137,14 @@ fn count(
             .try_for_each(|counter| counter.command(if is_on { "enable" } else { "disable" }))
     };
     let measured = Measured::run_with(program, cluster, args, switch)?;
-    let mut sums = vec![0.0; 3];
+    let mut sums = vec![0.0; EVENTS];
     for counter in counters {
         for (sum, count) in sums.iter_mut().zip(counter.finish()?) {
             *sum += count / measured.count;
         }
     }
-    ensure!(sums[0] > 0.0, "perf counted nothing");
-    Ok(offsets.map_or(sums.clone(), |_| vec![sums.iter().sum()]))
+    ensure!(sums.iter().any(|sum| *sum > 0.0), "perf counted nothing");
+    Ok(sums)
 }
 
 /// `perf stat` for one process. It starts disabled, and exits with that process at the latest.
@@ -164,7 +175,10 @@ impl Counter {
             text.lines()
                 .filter_map(|it| it.split(';').next()?.parse().ok()),
         );
-        ensure!(counts.len() == 3, "perf did not count every event:\n{text}");
+        ensure!(
+            counts.len() == EVENTS,
+            "perf did not count every event:\n{text}"
+        );
         Ok(counts)
     }
 }
