@@ -103,6 +103,16 @@ fn config_file_names_each_flag_and_variable_that_it_overrides() {
 }
 
 #[test]
+fn config_file_accepts_values_that_look_like_huge_integers() {
+    let yaml =
+        "name: 0x1234567890ABCDEF1234\ninitial-cluster-token: 123456789012345678901234567890";
+    let Ok(Request::Run(config, _)) = from_file(yaml, &[]) else {
+        panic!()
+    };
+    assert_eq!(&*config.name, "0x1234567890ABCDEF1234");
+}
+
+#[test]
 fn config_file_accepts_nested_keys_and_keys_that_etcd_ignores() {
     let yaml = "name: a\nname: b\nproxy: off\nsocket-options: {reuse-port: true}\nlog-output: x\n\
                 discovery-config: {dial-timeout: 0}\nquota-backend-bytes: 8.589934592e+09\n\
