@@ -129,7 +129,7 @@ pub fn utc(seconds: i64) -> String {
     )
 }
 
-/// Decodes one attribute of a subject as Go does. Returns `None` if Go rejects it.
+/// Decodes one attribute of a subject as Go does. Returns `None` if Go does not read it as text.
 pub(super) fn attribute_text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     let value = attribute.attr_value();
     let bytes = attribute.attr_value().data;

@@ -84,6 +84,29 @@ fn certificate_with_a_partly_parsable_subject_is_rejected() {
     assert!(super::rules::parse(&der).is_err());
 }
 
+/// Since Go 1.27, etcd skips such a name, and so would admit these clients as `root`.
+#[test]
+fn certificate_whose_last_common_name_is_not_text_is_rejected() {
+    const UNIVERSAL_STRING: u8 = 28;
+    const CONTEXT_SPECIFIC: u8 = 0x8c;
+    let named: Change = |params| {
+        let subject = &mut params.distinguished_name;
+        subject.push(DnType::CommonName, "root");
+        subject.push(DnType::CustomDnType(vec![2, 5, 4, 3]), "\0\0\0a");
+    };
+    let mut der = chain(&[PLAIN, named]).1[0].to_vec();
+    let tag = der
+        .windows(6)
+        .position(|part| part == b"\x0c\x04\0\0\0a")
+        .unwrap();
+    assert!(super::rules::parse(&der).is_ok());
+
+    for other in [UNIVERSAL_STRING, CONTEXT_SPECIFIC] {
+        der[tag] = other;
+        assert!(super::rules::parse(&der).is_err(), "{other}");
+    }
+}
+
 #[test]
 fn root_ca_key_usage_path_length_and_critical_extensions_are_enforced() {
     let for_servers: Change =

@@ -61,7 +61,7 @@ var traits = []trait{
 	subject("CN=ada,CN=root", utf8("ada"), utf8("root")),
 	subject("CN=root+CN=ada", append(utf8("root"), utf8("ada")...)),
 	subject("CN=root,an empty set,CN=ada!", utf8("root"), nil, utf8("ada")),
-	subject("context-specific CN", pkix.RelativeDistinguishedNameSET{{
+	subject("context-specific CN!", pkix.RelativeDistinguishedNameSET{{
 		Type: []int{2, 5, 4, 3}, Value: asn1.RawValue{Class: 2, Tag: asn1.TagUTF8String, Bytes: []byte("root")},
 	}}),
 	subject("CN=root,CN=", utf8("root"), utf8("")),
@@ -72,7 +72,7 @@ var traits = []trait{
 	subject("BMP CN", utf8("root"), commonName(asn1.TagBMPString, "\x00z\x00o\x00\xeb")),
 	subject("invalid UTF-8", utf8("\xff"), utf8("root")),
 	subject("invalid PrintableString", commonName(asn1.TagPrintableString, "a_b"), utf8("root")),
-	subject("UniversalString", commonName(28, "\x00\x00\x00a"), utf8("root")),
+	subject("UniversalString!", commonName(28, "\x00\x00\x00a"), utf8("root")),
 	{"expired", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }},
 	{"not yet valid", func(c *x509.Certificate) { c.NotBefore = time.Now().Add(time.Hour) }},
 	{"revoked", func(c *x509.Certificate) { c.SerialNumber = revoked }},
