@@ -9,7 +9,7 @@ use super::names::{ClusterNames, Holder, Use};
 use quorate_api::tls::{Certificate, bundle_hash, files};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384,
 };
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ impl Authority {
         now_s: i64,
         life_s: i64,
     ) -> Result<Self, IssueError> {
-        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384)?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384)?;
         let mut params = CertificateParams::default();
         // The CAs of a cluster need distinct names, because a leaf identifies its issuer by name.
         let cluster = &names.cluster;
@@ -150,7 +150,15 @@ impl Authority {
         now_s: i64,
         life_s: i64,
     ) -> Result<Issued, IssueError> {
-        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384)?;
+        // Some TLS 1.2 clients accept only P-256, so a renewal must not change the curve.
+        let is_p384 = self.issuer.key().is_compatible(&PKCS_ECDSA_P384_SHA384);
+        let algorithm = if is_p384 {
+            &PKCS_ECDSA_P384_SHA384
+        } else {
+            &PKCS_ECDSA_P256_SHA256
+        };
+        let key = KeyPair::generate_for(algorithm)?;
+
         let mut params = CertificateParams::new(alternatives)?;
         params.distinguished_name = named(common_name);
         params.use_authority_key_identifier_extension = true;
@@ -235,6 +243,32 @@ mod tests {
         let text = Authority::read(damaged).unwrap_err().to_string();
         assert!(text.contains("delete its Secret"), "{text}");
         assert_eq!(format!("{:?}", made.kept()), "Issued(..)");
+    }
+
+    #[test]
+    fn leaf_key_is_on_the_curve_of_its_ca() {
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        let stored = Issued {
+            certificate_pem: params.self_signed(&key).unwrap().pem(),
+            key_pem: key.serialize_pem(),
+        };
+        let old = Authority::read(stored).unwrap();
+        let new = Authority::create(&names(), Use::Peer, NOW_S, 1000 * DAY_S).unwrap();
+
+        for (authority, expected) in [
+            (old, &PKCS_ECDSA_P256_SHA256),
+            (new, &PKCS_ECDSA_P384_SHA384),
+        ] {
+            let leaf = authority
+                .issue(&names(), Holder::Member, NOW_S, DAY_S)
+                .unwrap();
+            assert_eq!(
+                KeyPair::from_pem(&leaf.key_pem).unwrap().algorithm(),
+                expected
+            );
+        }
     }
 
     #[test]
