@@ -106,7 +106,7 @@ fn allocator_offsets(program: &Path) -> Result<Option<Vec<u64>>> {
     Ok(ALLOCATORS.iter().map(offset).collect())
 }
 
-/// Runs a load. Returns each kernel event per request, or with `offsets` the calls of each function.
+/// Runs a load. Returns the kernel events per request, or the calls of the functions at `offsets`.
 fn count(
     cluster: &Cluster,
     offsets: Option<&[u64]>,

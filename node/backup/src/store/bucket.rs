@@ -184,7 +184,7 @@ async fn within<T>(
 pub(super) fn classify(error: &object_store::Error) -> BucketError {
     use object_store::Error::{NotFound, PermissionDenied, Unauthenticated};
     let text = summary(&error.to_string());
-    // `object_store` reports some failures, such as those of files, as generic errors, so match the text.
+    // `object_store` reports file errors, among others, as generic errors, so match the text.
     // S3 responds to an expired or malformed session token with HTTP 400.
     let is_denied = [
         "401 Unauthorized",
