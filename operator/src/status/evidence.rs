@@ -91,6 +91,9 @@ fn remedy(facts: &Facts, inputs: &Inputs, voters: &[(Slot, MemberId)]) -> String
         return "Raise spec.resources.limits.memory. The members then restart with their data."
             .to_owned();
     }
+    if let Some(recovery) = noted(inputs, &[Reason::Recovering]) {
+        return format!("A recovery has been requested. {}", recovery.message);
+    }
     if voters.len() == 1 {
         return "The cluster will serve again as soon as its pod runs.".to_owned();
     }

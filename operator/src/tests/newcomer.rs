@@ -8,6 +8,7 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use crate::crd::{KvCluster, KvClusterStatus};
+use crate::desired::RecoverRequest;
 use crate::ids::Slot;
 use crate::observed::{LifeState, Observed, Pending, Seen, Shortage};
 use crate::plan::plan;
@@ -188,6 +189,30 @@ fn status_reports_a_lost_quorum() {
         "Two of three members have ended and find no machine.",
         &show(&before, &after),
     );
+}
+
+#[test]
+fn status_does_not_offer_a_recovery_that_was_requested() {
+    let (mut world, before) = serving();
+    let pending = LifeState::Pending(Pending::Unschedulable);
+    let troubles = [Slot(1), Slot(2)].map(|slot| (slot, (pending.clone(), "it is pending")));
+    world.kill(Slot(1));
+    world.kill(Slot(2));
+    world.desired.recover_request = Some(Ok(RecoverRequest {
+        from: None,
+        epoch: 1,
+        force: false,
+        text: "from=auto,epoch=1".to_owned(),
+    }));
+
+    let shown = show(
+        &before,
+        &status(&world, &troubles.into(), Some(before.clone())),
+    );
+
+    assert!(shown.contains("A recovery has been requested."), "{shown}");
+    assert!(shown.contains("recovery starts after 300 s"), "{shown}");
+    assert!(!shown.contains("annotate"), "{shown}");
 }
 
 #[test]

@@ -102,6 +102,8 @@
         - *memory
         - when: None of them has any data left
           text: Restore the volumes. If they are lost, restore the cluster from a backup (docs/backup.md).
+        - when: A recovery has been requested
+          text: Wait. If the recovery waits for a pod on a lost node, make sure that the node is off, and delete its Node object.
         - when: as soon as its pod runs
           text: Find out why the pod is not running. Do not delete its volume.
           commands: ["kubectl describe pod {pod} {-n}"]
