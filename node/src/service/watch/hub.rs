@@ -266,7 +266,7 @@ impl Hub {
         }
     }
 
-    pub fn remove(&mut self, number: u64) {
+    fn remove(&mut self, number: u64) {
         if let Some(watcher) = self.watchers.remove(&number) {
             self.groups.leave(watcher.group, number);
             if let Some(stream) = self.streams.get_mut(&watcher.stream) {
@@ -446,6 +446,14 @@ impl Hub {
             Some(_) => {}
         }
         true
+    }
+
+    /// Removes a watcher whose replay has found the history compacted. Returns whether to tell its
+    /// client. If the stream has ended during the read, a progress response for the watcher is
+    /// already queued, and it must not follow the watcher's cancellation.
+    pub fn compacted(&mut self, stream: u64, replay: Replay) -> bool {
+        self.remove(replay.watcher);
+        self.streams[&stream].outbox.error.is_none()
     }
 
     fn watchers_of(&self, stream: u64) -> impl Iterator<Item = &Watcher> {

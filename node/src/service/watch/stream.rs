@@ -348,10 +348,13 @@ impl WatchStream {
                 )
             }
             Err(kv::Error::Compacted { compacted }) => {
-                service.hub.lock().remove(replay.watcher);
+                let is_wanted = service.hub.lock().compacted(self.number, replay);
                 let revision = Revision(0);
                 let news = WatchPayload::Compacted(compacted);
-                return Ok((Some(WatchResponse { id, revision, news }), lists));
+                return Ok((
+                    is_wanted.then_some(WatchResponse { id, revision, news }),
+                    lists,
+                ));
             }
             Err(error) => return Err(error.into()),
         };
