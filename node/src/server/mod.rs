@@ -34,6 +34,7 @@ use conn::connection::{self, Connection, Surface};
 use conn::connection_limit::{ConnectionLimit, Permit};
 pub use conn::listeners::ServeError;
 use conn::listeners::{ClientPort, Listeners};
+use conn::route::Route;
 use conn::secure::{self, Accepted};
 use conn::socket::ClientSocket;
 use conn::{admin_port, monitor_port, pass};
@@ -370,7 +371,9 @@ fn spawn_client(tasks: &TaskTracker, context: Arc<Context>, stream: ClientSocket
 
 async fn serve_client(context: Arc<Context>, stream: Accepted<ClientSocket>, grant: Grant) {
     let is_secure = matches!(stream, Either::Right(_));
-    let connection = Connection::new(context, secure::caller(&stream), is_secure, grant.surface);
+    let caller = secure::caller(&stream);
+    let route = Route::new(secure::tcp(&stream).and_then(|tcp| tcp.local_addr().ok()));
+    let connection = Connection::new(context, caller, route, is_secure, grant.surface);
     connection::serve(connection, stream, grant.permit).await;
 }
 

@@ -11,6 +11,7 @@ use super::hold::{hold, must_move};
 use super::http2;
 use super::inflow::Inflow;
 use super::receive::{Pieces, RequestBody, receive_plain};
+use super::route::Route;
 use super::secure::{self, Accepted};
 use super::socket::ClientSocket;
 use super::windows::{FullWindow, Windows};
@@ -82,10 +83,17 @@ pub struct Connection {
     pub windows: Arc<Windows>,
     pub inflow: Arc<Inflow>,
     pub(super) unfinished: AtomicUsize,
+    route: Route,
 }
 
 impl Connection {
-    pub fn new(context: Arc<Context>, caller: Caller, is_secure: bool, surface: Surface) -> Self {
+    pub fn new(
+        context: Arc<Context>,
+        caller: Caller,
+        route: Route,
+        is_secure: bool,
+        surface: Surface,
+    ) -> Self {
         let others = u64::try_from(context.metrics.server.connections.get()).unwrap_or(0);
         Self {
             client: context.service.client(caller).remote(),
@@ -95,6 +103,7 @@ impl Connection {
             windows: Windows::new(context.service.limits(), others),
             inflow: Inflow::new(),
             unfinished: AtomicUsize::new(0),
+            route,
             context,
         }
     }
@@ -187,7 +196,8 @@ pub async fn serve(connection: Connection, mut io: Accepted<ClientSocket>, permi
         io::Result::Ok((protocol, read.freeze()))
     };
     if let Some(Ok((protocol, read))) = permit.closing().run_until_cancelled(opened).await {
-        let must_move = must_move(&connection.context, connection.client.quorum_use());
+        let quorum_use = connection.client.quorum_use();
+        let must_move = must_move(&connection.context, &connection.route, quorum_use);
         let io = ClientIo::new(read, io, Transfer::new(&connection.client.unsent));
         let io = io.discarding(permit.abortion().clone(), secure::discard_unsent);
         let served = async {
@@ -257,6 +267,7 @@ pub(super) async fn exchange(
     mut respond: SendResponse<Bytes>,
 ) {
     let (head, body) = request.into_parts();
+    connection.route.note_request(&head);
     let head = connection.restricted(head);
     if grpc::is_grpc(&head.headers) && connection.surface != Surface::Http {
         return grpc::serve(connection, head, body, respond).await;
@@ -344,6 +355,7 @@ where
 {
     let answer = |head: request::Parts, body: Incoming| async move {
         permit.note_request();
+        connection.route.note_request(&head);
         let head = connection.restricted(head);
         let answer = pin!(plain(connection, &head, Either::Left(body)));
         let answer = protected(connection, permit, answer).await;

@@ -6,6 +6,7 @@
 //! does, is served at once.
 
 use super::frames;
+use super::route::Route;
 use crate::server::context::Context;
 use crate::service::{Clients, Serving};
 use bytes::BytesMut;
@@ -47,13 +48,18 @@ pub async fn hold(
 
 /// Waits until a connection should close gracefully, so that its next call goes to another member.
 /// `quorum_use` is canceled by the connection's first call that needs a quorum.
-pub fn must_move(context: &Context, quorum_use: CancellationToken) -> impl Future<Output = ()> {
+pub fn must_move(
+    context: &Context,
+    route: &Route,
+    quorum_use: CancellationToken,
+) -> impl Future<Output = ()> {
     // The state is read now, because requests can be served before the future is first polled.
     let mut states = context.service.watch_serving();
     let mut state = *states.borrow_and_update();
 
     async move {
         let mut has_changed = false;
+        let mut has_lost_quorum = false;
         loop {
             let clients = context.clients(state);
             // Only calls that need a quorum suffer in these states, also on a later connection.
@@ -62,8 +68,19 @@ pub fn must_move(context: &Context, quorum_use: CancellationToken) -> impl Futur
                 return;
             }
 
+            // From the loss of its quorum until it serves again, this member cannot know whether a
+            // load balancer has any member left.
+            has_lost_quorum |= matches!(state.0, Serving::CutOff | Serving::NoQuorum);
+            has_lost_quorum &= state.0 != Serving::Serving;
+            let may_close = async {
+                quorum_use.cancelled().await;
+                if has_lost_quorum && !route.is_direct(&context.service.member().members) {
+                    std::future::pending::<()>().await;
+                }
+            };
+
             tokio::select! {
-                () = quorum_use.cancelled(), if is_slow && clients == Clients::Move => return,
+                () = may_close, if is_slow && clients == Clients::Move => return,
                 changed = states.changed() => match changed {
                     Ok(()) => has_changed = true,
                     Err(_) => return,

@@ -20,6 +20,7 @@ pub mod monitor_port;
 pub mod pass;
 pub mod read_ahead;
 pub mod receive;
+pub mod route;
 pub mod secure;
 pub mod socket;
 mod windows;

@@ -7,6 +7,7 @@
 //! Must not know: gRPC, keys.
 
 use super::connection::{Connection, Surface, http1_with};
+use super::route::Route;
 use super::secure::{self, Accepted};
 use crate::server::context::Context;
 use crate::server::http::reply::{Payload, Problem};
@@ -67,7 +68,7 @@ async fn serve_one(context: Arc<Context>, stream: TcpStream, has_tls: bool) {
     let Some(stream) = stream else { return };
     let stop = context.shutdown.clone();
     let caller = secure::caller(&stream);
-    let connection = &Connection::new(context, caller, has_tls, Surface::Http);
+    let connection = &Connection::new(context, caller, Route::default(), has_tls, Surface::Http);
     let answer = |head: request::Parts, body| async move { answer(connection, &head, body).await };
     http1_with(stream, stop, answer).await;
 }

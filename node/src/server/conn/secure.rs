@@ -35,14 +35,22 @@ const PLAIN_ANSWER: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/pla
 
 pub type Accepted<S = TcpStream> = Either<S, TlsStream<S>>;
 
-/// Makes closing the socket reset the connection. The kernel would otherwise keep the unsent output
-/// for minutes, and charge it to this process.
-pub fn discard_unsent(stream: &Accepted<ClientSocket>) {
+/// Returns the TCP socket of a connection, or `None` for a Unix socket.
+pub fn tcp(stream: &Accepted<ClientSocket>) -> Option<&TcpStream> {
     let socket = match stream {
         Either::Left(plain) => plain,
         Either::Right(tls) => tls.get_ref().0,
     };
-    if let Either::Left(tcp) = socket {
+    match socket {
+        Either::Left(tcp) => Some(tcp),
+        Either::Right(_) => None,
+    }
+}
+
+/// Makes closing the socket reset the connection. The kernel would otherwise keep the unsent output
+/// for minutes, and charge it to this process.
+pub fn discard_unsent(stream: &Accepted<ClientSocket>) {
+    if let Some(tcp) = tcp(stream) {
         // This fails only if the connection has already ended.
         let _ = socket2::SockRef::from(tcp).set_linger(Some(Duration::ZERO));
     }

@@ -127,13 +127,14 @@ impl Hosts {
 }
 
 /// The host without the brackets of IPv6, in lower case.
-fn host(authority: &Authority) -> String {
+pub fn host(authority: &Authority) -> String {
     let host = authority.host();
     let host = host.trim_start_matches('[').trim_end_matches(']');
     host.to_ascii_lowercase()
 }
 
-fn asked(head: &request::Parts) -> Option<Authority> {
+/// Returns the host and the port that the request is addressed to.
+pub fn asked(head: &request::Parts) -> Option<Authority> {
     head.uri.authority().cloned().or_else(|| {
         let host = head.headers.get(header::HOST)?;
         Authority::try_from(host.as_bytes()).ok()

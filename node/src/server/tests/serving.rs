@@ -4,6 +4,7 @@ use super::grpc::{channel, put};
 use super::{DESCRIPTORS, Served, http, service};
 use crate::config::NodeConfig;
 use crate::server::conn::hold::must_move;
+use crate::server::conn::route::Route;
 use crate::server::{Config, Context};
 use crate::service::{Terms, Watch, WatchPayload, errors};
 use bytes::{BufMut, Bytes};
@@ -31,11 +32,21 @@ fn enter(served: &Served, state: Serving) {
     served.solo.change(|it| it.serving = state);
 }
 
+/// The sending half of a connection, and the address that its requests name.
+struct Sender {
+    requests: SendRequest<Bytes>,
+    authority: String,
+}
+
 /// Opens a connection without waiting for the server. The task ends when the connection closes.
-async fn connect(served: &Served) -> (SendRequest<Bytes>, JoinHandle<Result<(), h2::Error>>) {
+async fn connect(served: &Served) -> (Sender, JoinHandle<Result<(), h2::Error>>) {
     let stream = TcpStream::connect(served.address()).await.unwrap();
-    let (client, connection) = h2::client::handshake(stream).await.unwrap();
-    (client, tokio::spawn(connection))
+    let (requests, connection) = h2::client::handshake(stream).await.unwrap();
+    let sender = Sender {
+        requests,
+        authority: served.address().to_string(),
+    };
+    (sender, tokio::spawn(connection))
 }
 
 async fn stays_open<T>(connection: &mut JoinHandle<T>) -> bool {
@@ -44,11 +55,11 @@ async fn stays_open<T>(connection: &mut JoinHandle<T>) -> bool {
 }
 
 /// Sends one call as etcd's Go client does. Returns the reason if its stream is reset.
-async fn send(client: &SendRequest<Bytes>, method: &str, request: impl Message) -> Option<Reason> {
-    let head = ::http::Request::post(format!("http://x/etcdserverpb.{method}"))
+async fn send(client: &Sender, method: &str, request: impl Message) -> Option<Reason> {
+    let head = ::http::Request::post(format!("http://{}/etcdserverpb.{method}", client.authority))
         .header("content-type", "application/grpc")
         .header("user-agent", "grpc-go/1.83.0");
-    let mut client = client.clone().ready().await.unwrap();
+    let mut client = client.requests.clone().ready().await.unwrap();
     let (response, mut send) = client.send_request(head.body(()).unwrap(), false).unwrap();
     let mut frame = vec![0];
     frame.put_u32(request.encoded_len() as u32);
@@ -161,10 +172,11 @@ fn connection_moves_if_the_state_changes_during_its_first_request() {
     let config = Config::of(&NodeConfig::managed("solo", "unused"), DESCRIPTORS);
     let service = service(&solo, None, |_| {});
     let context = Context::new(config, service, Ports::default(), CancellationToken::new());
+    let route = Route::default();
 
-    let earlier = must_move(&context, CancellationToken::new());
+    let earlier = must_move(&context, &route, CancellationToken::new());
     solo.change(|it| it.serving = Serving::Out);
-    let later = must_move(&context, CancellationToken::new());
+    let later = must_move(&context, &route, CancellationToken::new());
 
     assert_eq!(earlier.now_or_never(), Some(()));
     assert_eq!(later.now_or_never(), None);
@@ -183,6 +195,24 @@ async fn slow_member_keeps_a_connection_until_it_needs_a_quorum() {
             assert_eq!(send(&client, "KV/Range", read(false)).await, None);
             connection.await.unwrap().unwrap();
         }
+    }
+}
+
+#[tokio::test]
+async fn client_of_a_load_balancer_stays_from_a_lost_quorum_until_the_member_serves() {
+    for first in [Serving::CutOff, Serving::NoQuorum] {
+        let served = Served::joined();
+        let (mut client, mut connection) = connect(&served).await;
+        client.authority = "balancer:2379".to_owned();
+
+        for state in [Serving::Serving, first, Serving::Behind, Serving::Serving] {
+            enter(&served, state);
+            assert_eq!(send(&client, "KV/Range", read(false)).await, None);
+            assert!(stays_open(&mut connection).await, "{first:?}, {state:?}");
+        }
+
+        enter(&served, Serving::Behind);
+        connection.await.unwrap().unwrap();
     }
 }
 
