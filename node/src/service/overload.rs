@@ -61,7 +61,7 @@ pub(crate) struct Shares {
     pub(crate) held_back: Arc<Share>,
     pub(crate) writes: Arc<Share>,
     pub(super) copies: Arc<Share>,
-    pub(super) threads: Arc<Share>,
+    pub(crate) threads: Arc<Share>,
     /// Streams other than watches have a separate share, so that watchers cannot cost a lease.
     pub(crate) streams: Arc<Share>,
     /// Keep-alives and status calls have a separate share, so that a burst cannot crowd them out.

@@ -6,7 +6,7 @@ use crate::config::NodeConfig;
 use crate::server::conn::hold::must_move;
 use crate::server::conn::route::Route;
 use crate::server::{Config, Context};
-use crate::service::{Terms, Watch, WatchPayload, errors};
+use crate::service::{Client, Terms, Watch, WatchPayload, WatchResponse, WatchStream, errors};
 use bytes::{BufMut, Bytes};
 use futures_util::FutureExt;
 use futures_util::stream::{self, Stream, StreamExt};
@@ -333,10 +333,9 @@ async fn quiet_watch_learns_its_revision_before_it_ends() {
     }
 }
 
-#[tokio::test]
-async fn no_watch_response_names_a_revision_whose_events_are_unsent() {
-    let solo = Solo::joined();
-    let service = service(&solo, None, |it| it.whole_bytes_max = 5000);
+/// Writes revisions 2 to 11, and returns a watch that has replayed only the first part of them.
+async fn replay_first_part(solo: &Solo) -> (Client, WatchStream, WatchResponse) {
+    let service = service(solo, None, |it| it.whole_bytes_max = 5000);
     let client = service.client(quorate_kv::Caller::NODE);
     let call = client.call(Terms::default());
     for _ in 0..10 {
@@ -355,6 +354,13 @@ async fn no_watch_response_names_a_revision_whose_events_are_unsent() {
     let stream = call.watch_one(watch).await.unwrap();
     assert!(stream.next().await.unwrap()[0].events().is_empty());
     let first_part = stream.next().await.unwrap().remove(0);
+    (client, stream, first_part)
+}
+
+#[tokio::test]
+async fn no_watch_response_names_a_revision_whose_events_are_unsent() {
+    let solo = Solo::joined();
+    let (_client, stream, first_part) = replay_first_part(&solo).await;
     let last_sent = first_part.events().last().unwrap().event.kv.mod_revision;
     assert!(last_sent < Revision(11), "the replay has several parts");
     assert_eq!(first_part.revision, last_sent);
@@ -363,6 +369,34 @@ async fn no_watch_response_names_a_revision_whose_events_are_unsent() {
     let progress = stream.next().await.unwrap().remove(0);
     assert!(matches!(progress.news, WatchPayload::Progress));
     assert_eq!(progress.revision, last_sent);
+    assert_eq!(stream.next().await.unwrap_err(), errors::STOPPED);
+}
+
+#[tokio::test]
+async fn watcher_is_not_canceled_if_its_stream_ends_during_a_compacted_read() {
+    let solo = Solo::joined();
+    let (client, stream, first_part) = replay_first_part(&solo).await;
+    let compact = quorate_kv::Compact {
+        revision: Revision(11),
+        physical: false,
+    };
+    client
+        .call(Terms::default())
+        .compact(compact)
+        .await
+        .unwrap();
+
+    // Without a free thread, the replay waits just before its read.
+    let threads = Vec::from_iter(std::iter::from_fn(|| client.shares.threads.hold(1)));
+    let mut next = std::pin::pin!(stream.next());
+    assert!(next.as_mut().now_or_never().is_none());
+    stream.end(errors::STOPPED);
+    drop(threads);
+
+    let responses = next.await.unwrap();
+    assert_eq!(responses.len(), 1);
+    assert!(matches!(responses[0].news, WatchPayload::Progress));
+    assert_eq!(responses[0].revision, first_part.revision);
     assert_eq!(stream.next().await.unwrap_err(), errors::STOPPED);
 }
 
