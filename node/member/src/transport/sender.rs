@@ -32,7 +32,7 @@ const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// How long a refused connection counts as evidence that the peer is down. It covers the backoff.
 const REFUSAL_MS: u64 = 1500;
 /// The shortest silence after which a connection is replaced. TCP needs time to retransmit.
-const SILENCE_MS_MIN: u64 = 1000;
+const SILENCE_MS_MIN: u64 = 2000;
 /// How long entries use the control connection after their own has failed. If the network drops
 /// large packets, they then hold up the heartbeats, and the peers elect another leader.
 const SHARING_TIME: Duration = Duration::from_secs(10);
@@ -315,7 +315,7 @@ impl Link {
         let stream = Arc::new(stream);
         outbound.attach(Arc::clone(&stream));
 
-        let silence = self.silence_max(purpose);
+        let silence = self.silence_max();
         let watch = move || liveness::watch(&outbound, &stream, silence);
         if liveness::is_supported(peer)
             && let Err(error) = spawn(&format!("pings-{}", self.peer), watch)
@@ -324,11 +324,10 @@ impl Link {
         }
     }
 
-    /// Returns how long the data of a connection may stay unconfirmed. A busy peer can leave
-    /// entries unread for a while, so their connection gets more time.
-    fn silence_max(&self, purpose: Purpose) -> Duration {
-        let silence = Duration::from_millis(self.local.election_ms.max(SILENCE_MS_MIN));
-        silence * if purpose == Purpose::Entries { 2 } else { 1 }
+    /// Returns how long the data of a connection may stay unconfirmed. A member serves with round
+    /// trips of up to two election timeouts, so a shorter limit would cut off one that is only slow.
+    fn silence_max(&self) -> Duration {
+        Duration::from_millis((2 * self.local.election_ms).max(SILENCE_MS_MIN))
     }
 
     /// Passes on why a dial has failed. Each kind of failure is logged once, because a peer may be
@@ -440,7 +439,7 @@ impl Link {
             .map_err(ConnectError::RefusedHere)?;
         // The kernel gets the same limit as the pings, so that it does not deliver the writes of a
         // closed connection much later. For an older peer, it is the only limit.
-        let silence = self.silence_max(purpose);
+        let silence = self.silence_max();
         let socket = stream.socket();
         socket
             .set_write_timeout(WRITE_TIMEOUT)

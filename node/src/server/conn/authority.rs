@@ -15,9 +15,8 @@ const NAME: &[u8] = b":authority";
 /// The index of that name in HPACK's static table, and the first index of the dynamic table.
 const STATIC_INDEX: usize = 1;
 const DYNAMIC_INDEX: usize = 62;
-/// String literals with one character. The second stands for a list, which `route` recognizes.
+/// A string literal with one letter.
 const REPLACEMENT: &[u8] = b"\x01X";
-const LIST_REPLACEMENT: &[u8] = b"\x01,";
 
 /// Follows the header blocks of one connection (RFC 7541, section 6).
 #[derive(Default)]
@@ -38,13 +37,8 @@ impl Authorities {
             invalid = invalid.or(value.filter(Literal::is_invalid_authority));
         }
 
-        let invalid = invalid?;
-        let replacement = match invalid.is_list() {
-            true => LIST_REPLACEMENT,
-            false => REPLACEMENT,
-        };
-        let Range { start, end } = invalid.place;
-        Some([&block[..start], replacement, &block[end..]].concat())
+        let Range { start, end } = invalid?.place;
+        Some([&block[..start], REPLACEMENT, &block[end..]].concat())
     }
 
     /// Reads one field, and returns its value if that is a literal authority.
@@ -99,12 +93,6 @@ impl Literal<'_> {
 
     fn is_name(&self) -> bool {
         self.bytes.len() <= NAME.len() && self.decoded().is_some_and(|it| *it == *NAME)
-    }
-
-    /// Returns whether this has a comma, which newer versions of gRPC's C core escape.
-    fn is_list(&self) -> bool {
-        let text = self.decoded().unwrap_or_default();
-        text.contains(&b',') || text.windows(3).any(|it| it == b"%2C")
     }
 
     /// An empty value does not count, because nothing is short enough to replace it.
@@ -164,19 +152,18 @@ mod tests {
 
     #[test]
     fn only_values_that_h2_rejects_are_replaced() {
-        for (text, replacement) in [
-            ("a:1,b:2", Some(b',')),
-            ("a:1%2Cb:2", Some(b',')),
-            ("[::1]:1,[::1]:2", Some(b',')),
-            ("run%2Fa.sock", Some(b'X')),
-            ("/run/a.sock", Some(b'X')),
-            ("http://a:1", Some(b'X')),
-            ("localhost", None),
-            ("[::1]:2379", None),
+        for (text, is_valid) in [
+            ("a:1,b:2", false),
+            ("[::1]:1,[::1]:2", false),
+            ("run%2Fa.sock", false),
+            ("/run/a.sock", false),
+            ("http://a:1", false),
+            ("localhost", true),
+            ("[::1]:2379", true),
         ] {
             for (bit, value) in [(0, text.into()), (0x80, huffman::encode(text))] {
                 let block = [&[0x83, 0x41, bit | value.len() as u8], &value[..], &[0x86]].concat();
-                let expected = replacement.map(|it| vec![0x83, 0x41, 1, it, 0x86]);
+                let expected = (!is_valid).then(|| b"\x83\x41\x01X\x86".to_vec());
                 assert_eq!(Authorities::default().corrected(&block), expected, "{text}");
             }
         }

@@ -21,6 +21,7 @@ fn relayed() -> (Peer, Peer, Relay) {
 
 #[test]
 fn connection_that_a_proxy_keeps_open_is_closed_when_it_delivers_nothing() {
+    let start = wait::now();
     let (a, b, relay) = relayed();
 
     relay.set(Link::Frozen);
@@ -28,6 +29,10 @@ fn connection_that_a_proxy_keeps_open_is_closed_when_it_delivers_nothing() {
         a.transport.connection(MemberId(2)).is_none()
     })
     .unwrap();
+    assert!(
+        start.elapsed() >= Duration::from_secs(2),
+        "a slow link must get two election timeouts"
+    );
 
     relay.set(Link::Open);
     a.wait_for_entries_connection(2);
