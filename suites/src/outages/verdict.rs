@@ -4,7 +4,7 @@
 
 use super::scenario::{
     Activity, Client, Cut, LARGE_INTERVAL_MS, LARGE_SENDERS, REQUEST_INTERVAL_MS, RETRY_TIMEOUT_MS,
-    Round, Scenario, Step,
+    Round, Route, Scenario, Step,
 };
 use anyhow::{Context, Result};
 use serde_json::Value;
@@ -95,7 +95,10 @@ pub struct Harm {
 fn reconnections(client: &Client, round: &Round, members: usize) -> u64 {
     let connections = client.connections(members) as u64;
     let moves = round.faults() as u64 * connections * RECONNECTIONS_PER_FAULT;
-    if !client.needs_quorum() {
+    // A balancer's clients stay on a member that is cut off, and move only if it falls behind.
+    let is_throttle = |step: &Step| matches!(step, Step::Throttle { .. });
+    let stays = client.route == Route::Balancer && !round.steps.iter().any(is_throttle);
+    if stays || !client.needs_quorum() {
         return moves;
     }
 
@@ -218,7 +221,7 @@ impl fmt::Display for Harm {
 
 #[cfg(test)]
 mod tests {
-    use super::super::scenario::{Library, Load, Role, Route};
+    use super::super::scenario::{Library, Load, Role};
     use super::super::seed;
     use super::*;
     use serde_json::json;
@@ -287,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_client_that_needs_a_quorum_may_reconnect_throughout_a_partition() {
+    fn only_a_direct_client_that_needs_a_quorum_may_reconnect_in_a_partition() {
         let mut round = scenario(ON_LEADER).rounds.remove(0);
         let wait = Step::Wait { ms: 10_000 };
         let cut = Step::Cut(Cut::Member(Role::LEADER));
@@ -302,6 +305,7 @@ mod tests {
 
         assert_eq!(reconnections(&ON_LEADER, &round, 3), 22);
         assert_eq!(reconnections(&watcher, &round, 3), 2);
+        assert_eq!(reconnections(&BALANCED, &round, 3), 6);
     }
 
     #[test]
