@@ -1,7 +1,8 @@
 //! Replaces an `:authority` that is not a host and a port, for which h2 would reset the request.
 //!
 //! etcd accepts any value. Its Go client 3.4 sends `http://HOST:PORT`, and gRPC's C core sends its
-//! whole list of addresses or the path of a socket. No gRPC call depends on this header.
+//! whole list of addresses or the path of a socket. The new value is the first address, if there
+//! is one, so that `route` can tell which endpoint the client has dialed.
 //!
 //! The new value is not longer than the old one. Our HPACK table therefore keeps every entry that
 //! the client's table keeps, and the client's references to it stay valid.
@@ -15,8 +16,10 @@ const NAME: &[u8] = b":authority";
 /// The index of that name in HPACK's static table, and the first index of the dynamic table.
 const STATIC_INDEX: usize = 1;
 const DYNAMIC_INDEX: usize = 62;
-/// A string literal with one letter.
-const REPLACEMENT: &[u8] = b"\x01X";
+/// The replacement of a value that has no address.
+const PLACEHOLDER: &str = "X";
+/// The longest string whose length fits into the first byte of its literal.
+const SHORT_BYTES_MAX: u8 = 126;
 
 /// Follows the header blocks of one connection (RFC 7541, section 6).
 #[derive(Default)]
@@ -37,8 +40,13 @@ impl Authorities {
             invalid = invalid.or(value.filter(Literal::is_invalid_authority));
         }
 
-        let Range { start, end } = invalid?.place;
-        Some([&block[..start], REPLACEMENT, &block[end..]].concat())
+        let invalid = invalid?;
+        let text = invalid.decoded().unwrap_or_default();
+        let value = first_address(&text).unwrap_or(PLACEHOLDER);
+
+        let Range { start, end } = invalid.place;
+        let len = [u8::try_from(value.len()).ok()?];
+        Some([&block[..start], &len, value.as_bytes(), &block[end..]].concat())
     }
 
     /// Reads one field, and returns its value if that is a literal authority.
@@ -73,6 +81,16 @@ impl Authorities {
         let value = reader.string()?;
         Some(is_authority.then_some(value))
     }
+}
+
+/// Returns the first host and port of a URL or a list. Newer versions of the C core escape commas.
+fn first_address(value: &[u8]) -> Option<&str> {
+    let text = str::from_utf8(value).ok()?;
+    let text = text.split_once("://").map_or(text, |(_, rest)| rest);
+    let first = text.split([',', '%']).next()?;
+
+    let has_port = Authority::try_from(first).ok()?.port().is_some();
+    (has_port && first.len() <= usize::from(SHORT_BYTES_MAX)).then_some(first)
 }
 
 /// A string literal of a header block.
@@ -152,21 +170,30 @@ mod tests {
 
     #[test]
     fn only_values_that_h2_rejects_are_replaced() {
-        for (text, is_valid) in [
-            ("a:1,b:2", false),
-            ("[::1]:1,[::1]:2", false),
-            ("run%2Fa.sock", false),
-            ("/run/a.sock", false),
-            ("http://a:1", false),
-            ("localhost", true),
-            ("[::1]:2379", true),
+        for (text, replacement) in [
+            ("a:1,b:2", Some("a:1")),
+            ("a:1%2Cb:2", Some("a:1")),
+            ("[::1]:1,[::1]:2", Some("[::1]:1")),
+            ("run%2Fa.sock", Some("X")),
+            ("/run/a.sock", Some("X")),
+            ("http://a:1", Some("a:1")),
+            ("localhost", None),
+            ("[::1]:2379", None),
         ] {
             for (bit, value) in [(0, text.into()), (0x80, huffman::encode(text))] {
                 let block = [&[0x83, 0x41, bit | value.len() as u8], &value[..], &[0x86]].concat();
-                let expected = (!is_valid).then(|| b"\x83\x41\x01X\x86".to_vec());
+                let expected = replacement
+                    .map(|it| [&[0x83, 0x41, it.len() as u8], it.as_bytes(), &[0x86]].concat());
                 assert_eq!(Authorities::default().corrected(&block), expected, "{text}");
             }
         }
+    }
+
+    #[test]
+    fn address_that_needs_a_longer_literal_is_dropped() {
+        let list = |len: usize| format!("{}:1,b:2", "a".repeat(len - 2));
+        assert_eq!(first_address(list(126).as_bytes()).map(str::len), Some(126));
+        assert_eq!(first_address(list(127).as_bytes()), None);
     }
 
     #[test]

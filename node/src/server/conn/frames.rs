@@ -358,7 +358,7 @@ mod tests {
     #[tokio::test]
     async fn only_the_frames_that_h2_would_reject_change_at_any_read_size() {
         let invalid = b"\x83\x41\x0ahttp://a:1";
-        let corrected = frame(HEADERS, END_HEADERS, b"\x83\x41\x01X");
+        let corrected = frame(HEADERS, END_HEADERS, b"\x83\x41\x03a:1");
         let same = |frame: Vec<u8>| (frame.clone(), frame);
         let split = [
             frame(HEADERS, 0, &invalid[..5]),

@@ -23,13 +23,9 @@ pub struct Route {
     dialed: OnceLock<Option<Dialed>>,
 }
 
-enum Dialed {
-    Endpoint {
-        host: String,
-        port: u16,
-    },
-    /// gRPC's C core sends the list of all its endpoints.
-    List,
+struct Dialed {
+    host: String,
+    port: u16,
 }
 
 impl Route {
@@ -46,13 +42,10 @@ impl Route {
 
     /// Returns whether the client is known to have dialed members, and not a load balancer.
     pub fn is_direct(&self, members: &[Member]) -> bool {
-        match self.dialed.get() {
-            Some(Some(Dialed::Endpoint { host, port })) => {
-                self.is_local(host, *port) || names_one_member(host, *port, members)
-            }
-            Some(Some(Dialed::List)) => true,
-            Some(None) | None => false,
-        }
+        let Some(Some(Dialed { host, port })) = self.dialed.get() else {
+            return false;
+        };
+        self.is_local(host, *port) || names_one_member(host, *port, members)
     }
 
     fn is_local(&self, host: &str, port: u16) -> bool {
@@ -67,19 +60,15 @@ impl Route {
 
 impl Dialed {
     fn of(authority: &Authority) -> Option<Self> {
-        if authority.as_str().contains(',') {
-            return Some(Self::List);
-        }
-
         // Without a port, this is the name that the client expects in a certificate.
         let port = authority.port_u16()?;
         let host = host(authority);
-        (host.len() <= HOST_BYTES_MAX).then_some(Self::Endpoint { host, port })
+        (host.len() <= HOST_BYTES_MAX).then_some(Self { host, port })
     }
 }
 
 /// Returns whether exactly one member advertises this endpoint. If several do, they share a load
-/// balancer. It can be another member, because older Go clients always send their first endpoint.
+/// balancer. It can be another member, because some clients always send their first endpoint.
 fn names_one_member(name: &str, port: u16, members: &[Member]) -> bool {
     let is_endpoint = |url: &String| {
         let url = url.parse::<Uri>().ok();
@@ -93,11 +82,13 @@ fn names_one_member(name: &str, port: u16, members: &[Member]) -> bool {
     named.count() == 1
 }
 
-/// Compares two hosts, either of which may leave out a DNS search domain.
+/// Compares two hosts, either of which may leave out a DNS search domain. One shared label is not
+/// enough, because a member `etcd` can be behind a balancer `etcd.example.com`.
 fn is_same_host(one: &str, other: &str) -> bool {
     let labels = one.trim_end_matches('.').split('.');
     let others = other.trim_end_matches('.').split('.');
-    labels.zip(others).all(|(label, other)| label == other)
+    let mut pairs = labels.zip(others);
+    one == other || pairs.clone().count() > 1 && pairs.all(|(ours, theirs)| ours == theirs)
 }
 
 #[cfg(test)]
@@ -130,7 +121,6 @@ mod tests {
             ("10.0.0.1:2379", "B.peers:2379"),
             ("10.0.0.1:2379", "c.peers.data.svc.:2379"),
             ("10.0.0.1:2379", "c.peers.data.svc.cluster.local:2379"),
-            ("10.0.0.1:2379", ","),
         ] {
             assert!(is_direct(local, dialed), "{dialed} at {local}");
         }
@@ -147,6 +137,7 @@ mod tests {
             ("10.0.0.1:2379", "a.other.data.svc:2379"),
             ("10.0.0.1:2379", "a.peers.data.svc:3000"),
             ("10.0.0.1:2379", "a.peers.data.svc"),
+            ("10.0.0.1:2379", "a:2379"),
             ("10.0.0.1:2379", ":2379"),
             ("unix", "localhost:2379"),
         ] {

@@ -44,6 +44,8 @@ type Frames = BoxStream<'static, Result<Bytes, Status>>;
 pub struct Streamed {
     pub context: Arc<Context>,
     pub client: Client,
+    /// Whether this member sends the client away while it is cut off.
+    pub may_move: bool,
     pub _held: Held,
 }
 
@@ -79,7 +81,7 @@ impl Streamed {
                 // End the stream when the keyspace moves, so the client renews in the new cluster.
                 let departed = this.client.dismissed();
                 // A lease could expire before its stream ends for the lack of a leader.
-                let moves_early = terms.needs_leader && this.context.config.redirects_clients;
+                let moves_early = terms.needs_leader && this.may_move;
                 let cut_off = Arc::clone(&this.context.service).gets_cut_off();
                 let answers = unless(whole(this.keep_alive(requests)), departed);
                 match moves_early {

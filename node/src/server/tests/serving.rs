@@ -27,6 +27,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
+use tonic::transport::Endpoint;
 
 fn enter(served: &Served, state: Serving) {
     served.solo.change(|it| it.serving = state);
@@ -303,11 +304,19 @@ async fn keep_alive_stream_that_requires_a_leader_ends_when_the_member_is_cut_of
     let strict = leases.lease_keep_alive(client::requiring_leader(requests()));
     let mut strict = strict.await.unwrap();
 
+    let balancer = Endpoint::from_shared(format!("http://{}", served.address())).unwrap();
+    let balancer = balancer.origin("http://balancer:2379".parse().unwrap());
+    let mut leases = client::lease(balancer.connect().await.unwrap());
+    let balanced = leases.lease_keep_alive(client::requiring_leader(requests()));
+    let mut balanced = balanced.await.unwrap();
+
     enter(&served, Serving::CutOff);
     let error = strict.get_mut().message().await.unwrap_err();
     assert_eq!(error.message(), errors::CUT_OFF.message);
-    let waited = timeout(Duration::from_millis(300), plain.get_mut().message()).await;
-    assert!(waited.is_err());
+    for stream in [&mut plain, &mut balanced] {
+        let waited = timeout(Duration::from_millis(300), stream.get_mut().message()).await;
+        assert!(waited.is_err());
+    }
 }
 
 #[tokio::test]
