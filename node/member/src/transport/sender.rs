@@ -325,7 +325,7 @@ impl Link {
     }
 
     /// Returns how long the data of a connection may stay unconfirmed. A member serves with round
-    /// trips of up to two election timeouts, so a shorter limit would cut off one that is only slow.
+    /// trips of up to two election timeouts, so a shorter limit would cut off a slow one.
     fn silence_max(&self) -> Duration {
         Duration::from_millis((2 * self.local.election_ms).max(SILENCE_MS_MIN))
     }
