@@ -26,6 +26,8 @@ const PACKET_BYTES: usize = 1400;
 const LOOK: Duration = Duration::from_millis(250);
 /// How long a lookup waits for a silent DNS server.
 const DNS_TIMEOUT: Duration = Duration::from_secs(10);
+/// TCP repeats a lost SYN after this time, and doubles it for each further attempt.
+const FIRST_SYN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout that applies if none was set, which is one hour.
 const PATIENCE_NS: u64 = 3_600_000_000_000;
 
@@ -354,10 +356,17 @@ impl Network for Interface {
     fn connect(&self, to: SocketAddr, timeout: Duration) -> io::Result<Arc<dyn Socket>> {
         let network = &self.network;
         let machine = self.machine;
-        if !network.reaches(machine, to.ip()) || !network.reaches(to.ip(), machine) {
-            sleep(timeout);
-            return Err(ErrorKind::TimedOut.into());
+
+        let mut waited = Duration::ZERO;
+        while !network.reaches(machine, to.ip()) || !network.reaches(to.ip(), machine) {
+            let next_syn = (2 * waited + FIRST_SYN_TIMEOUT).min(timeout);
+            sleep(next_syn - waited);
+            waited = next_syn;
+            if waited == timeout {
+                return Err(ErrorKind::TimedOut.into());
+            }
         }
+
         sleep(Duration::from_nanos(2 * network.latency_ns()));
         let connection = Arc::new(Connection {
             machines: [machine, to.ip()],

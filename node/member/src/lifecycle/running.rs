@@ -24,6 +24,7 @@ use quorate_storage::revision_log::Hold;
 use quorate_storage::{self as storage, DataDir, PeersSeen};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
 
 // Every accepted request must fit in a log record and in a forwarded frame.
@@ -57,6 +58,7 @@ impl Running {
         metrics: Arc<Metrics>,
     ) -> Result<Self, LifecycleError> {
         let pid = std::process::id();
+        peers.dialer.round_trip_max = Duration::from_millis(config.election_ms);
         let max_level = &mut peers.dialer.capabilities.max_level;
         let limit = config.max_feature_level.map_or(*max_level, FeatureLevel);
         *max_level = limit.clamp(FeatureLevel::FIRST, *max_level);

@@ -267,6 +267,19 @@ impl TestCluster {
         self.slots[from].dialed.cut(self.slots[to].address)
     }
 
+    /// Restarts a member with another election timeout, on a link with a long round trip.
+    pub(super) fn move_away(&mut self, slot: usize, election_ms: u64, round_trip: Duration) {
+        self.kill(slot);
+        self.slots[slot].config.election_ms = election_ms;
+
+        let own = self.slots[slot].address;
+        let peers = self.slots.iter().filter(|it| it.address != own);
+        let round_trips = peers.map(|peer| (peer.address, round_trip));
+        *self.slots[slot].dialed.round_trips.lock() = round_trips.collect();
+
+        self.start(slot);
+    }
+
     /// Returns a member's metrics.
     pub(super) fn metrics(&self, slot: usize) -> &Metrics {
         &self.slots[slot].metrics

@@ -6,6 +6,7 @@ use super::cluster::TestCluster;
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::real::RealNetwork;
 use quorate_base::env::{Listener, Network, Socket};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{Shutdown, SocketAddr};
 use std::sync::{Arc, Weak};
@@ -13,12 +14,16 @@ use std::time::Duration;
 
 /// The real network. It remembers the connections that a member opens, so that a test can cut them.
 #[derive(Default)]
-pub(super) struct Dialed(Mutex<Vec<(SocketAddr, Weak<dyn Socket>)>>);
+pub(super) struct Dialed {
+    sockets: Mutex<Vec<(SocketAddr, Weak<dyn Socket>)>>,
+    /// The round trips to distant addresses. A connection attempt with a shorter timeout fails.
+    pub(super) round_trips: Mutex<BTreeMap<SocketAddr, Duration>>,
+}
 
 impl Dialed {
     /// Closes the connections to `to`, and returns whether there were any.
     pub(super) fn cut(&self, to: SocketAddr) -> bool {
-        let mut dialed = self.0.lock();
+        let mut dialed = self.sockets.lock();
         let cut = dialed.extract_if(.., |(address, _)| *address == to);
         let sockets = Vec::from_iter(cut.filter_map(|(_, socket)| socket.upgrade()));
         sockets.iter().for_each(|it| it.shutdown(Shutdown::Both));
@@ -36,8 +41,13 @@ impl Network for Dialed {
     }
 
     fn connect(&self, to: SocketAddr, timeout: Duration) -> io::Result<Arc<dyn Socket>> {
+        let round_trip = self.round_trips.lock().get(&to).copied();
+        if round_trip.is_some_and(|it| timeout < it) {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+
         let socket = RealNetwork.connect(to, timeout)?;
-        self.0.lock().push((to, Arc::downgrade(&socket)));
+        self.sockets.lock().push((to, Arc::downgrade(&socket)));
         Ok(socket)
     }
 }

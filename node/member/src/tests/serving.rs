@@ -3,6 +3,7 @@
 use super::cluster::TestCluster;
 use super::resources::{stall, with_limits};
 use crate::{Limits, Serving};
+use std::time::Duration;
 
 fn await_state(cluster: &TestCluster, slot: usize, state: Serving) {
     cluster.wait_long_for(state.as_str(), || cluster.handle(slot).serving() == state);
@@ -94,4 +95,15 @@ fn follower_catches_up_from_entries_that_have_left_memory() {
     assert_eq!(cluster.get(lagging, "49"), Some(value));
     let snapshots = "etcd_network_snapshot_receive_total_duration_seconds_count";
     assert_eq!(cluster.series(lagging, snapshots), 0.0);
+}
+
+#[test]
+fn member_connects_with_a_round_trip_of_almost_an_election_timeout() {
+    let mut cluster = TestCluster::of_static(3);
+    let distant = (cluster.await_leader() + 1) % 3;
+
+    cluster.move_away(distant, 3000, Duration::from_millis(2900));
+
+    cluster.wait_long_for("a put", || cluster.try_put(distant, "a", "1"));
+    assert_eq!(cluster.get(distant, "a").as_deref(), Some("1"));
 }

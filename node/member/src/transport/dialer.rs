@@ -17,8 +17,8 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The connect timeout for one address. It is too short for a SYN retransmission, because the next
-/// attempt sends a new SYN anyway and also resolves the peer's name again.
+/// The connect timeout for one address on a fast network. It is short, because a peer that has
+/// moved is found only by the next attempt, which resolves its name again.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A connection is closed if its data stays unacknowledged for this long.
@@ -50,6 +50,8 @@ pub struct Dialer {
     pub allows_plaintext: bool,
     /// The versions that this member offers, to the peers that it dials and to those that call it.
     pub capabilities: Capabilities,
+    /// The longest round trip to a peer that this member is configured for.
+    pub round_trip_max: Duration,
 }
 
 /// The reason why an outgoing peer connection could not be established.
@@ -163,7 +165,14 @@ impl Dialer {
             tls,
             allows_plaintext: false,
             capabilities: Capabilities::latest(),
+            round_trip_max: Duration::ZERO,
         }
+    }
+
+    /// Returns the connect timeout for one address. A longer one than the handshake's would only
+    /// delay the attempt at the next address.
+    pub(super) fn connect_timeout(&self) -> Duration {
+        (CONNECT_TIMEOUT + self.round_trip_max).min(HANDSHAKE_TIMEOUT)
     }
 
     /// Returns a dialer for the `urls` of a peer that has connected and advertised `advertised`.
@@ -185,7 +194,7 @@ impl Dialer {
         hello: &Hello,
     ) -> Result<(PeerStream, HelloReply), ConnectError> {
         let attempt = |capabilities| {
-            let stream = self.connect(place, CONNECT_TIMEOUT)?;
+            let stream = self.connect(place, self.connect_timeout())?;
             let hello = Hello {
                 capabilities,
                 ..hello.clone()

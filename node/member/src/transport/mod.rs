@@ -83,7 +83,7 @@ pub struct Local {
     pub seeds: Vec<String>,
     /// Where the peers were reached before this start.
     pub addresses: PeerAddresses,
-    /// The election timeout. A connection that is silent for this long is replaced.
+    /// The election timeout. A connection that is silent for twice as long is replaced.
     pub election_ms: u64,
     /// Opens this member's outgoing peer connections.
     pub dialer: Dialer,

@@ -4,7 +4,7 @@
 //! because the handshake and TLS reject a different peer at an old address.
 
 use super::address::{self, Place, Resolver};
-use super::dialer::{CONNECT_TIMEOUT, ConnectError, Dialer};
+use super::dialer::{ConnectError, Dialer};
 use super::hello::{Hello, HelloReply};
 use super::stream::PeerStream;
 use quorate_raft::mark;
@@ -40,7 +40,8 @@ impl Route {
 
     /// Asks the node for the replicated membership, encoded, and for its epoch.
     pub fn query_membership(&self) -> Result<(Vec<u8>, u64), ConnectError> {
-        self.try_each(|place| self.dialer.query_membership(place, CONNECT_TIMEOUT))
+        let timeout = self.dialer.connect_timeout();
+        self.try_each(|place| self.dialer.query_membership(place, timeout))
     }
 
     /// Tries one address after the other, until the peer has accepted or rejected the attempt.

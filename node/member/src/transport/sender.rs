@@ -324,8 +324,8 @@ impl Link {
         }
     }
 
-    /// Returns how long the data of a connection may stay unconfirmed. A member serves with round
-    /// trips of up to two election timeouts, so a shorter limit would cut off a slow one.
+    /// Returns how long the data of a connection may stay unconfirmed. A member counts as cut off
+    /// after two election timeouts, so a shorter limit would disconnect one that is only slow.
     fn silence_max(&self) -> Duration {
         Duration::from_millis((2 * self.local.election_ms).max(SILENCE_MS_MIN))
     }

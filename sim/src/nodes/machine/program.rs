@@ -17,6 +17,7 @@ use quorate_node::NodeConfig;
 use quorate_node::sim::{Backups, Config, Service, Settings};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Notify;
 
 const DRAIN_MS_MAX: u64 = 300;
@@ -120,6 +121,7 @@ impl Machine {
                 network,
                 tls: None,
                 capabilities: self.binary.lock().capabilities(&self.old_version.lock()),
+                round_trip_max: Duration::ZERO,
             },
         }
     }
