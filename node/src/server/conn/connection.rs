@@ -154,9 +154,11 @@ impl Connection {
         let context = Arc::clone(&self.context);
         let client = self.client_of(&metadata).await.into_owned();
         let _held = client.admit_stream(rpc == Rpc::Watch)?;
-        let is_direct = self.route.is_direct(&context.service.member().members);
+        let may_move = rpc == Rpc::LeaseKeepAlive
+            && context.config.redirects_clients
+            && self.route.is_direct(&context.service.member().members);
         Streamed {
-            may_move: context.config.redirects_clients && is_direct,
+            may_move,
             context,
             client,
             _held,

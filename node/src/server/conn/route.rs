@@ -127,6 +127,19 @@ mod tests {
     }
 
     #[test]
+    fn host_header_names_the_dialed_address_in_http1() {
+        let is_direct = |dialed: &str| {
+            let request = http::Request::get("/").header("host", dialed).body(());
+            let route = Route::new("10.0.0.1:2379".parse().ok());
+            route.note_request(&request.unwrap().into_parts().0);
+            route.is_direct(&[])
+        };
+
+        assert!(is_direct("10.0.0.1:2379"));
+        assert!(!is_direct("10.0.0.100:2379"));
+    }
+
+    #[test]
     fn any_other_address_may_be_a_load_balancer() {
         for (local, dialed) in [
             ("10.0.0.1:2379", "10.0.0.100:2379"),

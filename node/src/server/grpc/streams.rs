@@ -44,7 +44,7 @@ type Frames = BoxStream<'static, Result<Bytes, Status>>;
 pub struct Streamed {
     pub context: Arc<Context>,
     pub client: Client,
-    /// Whether this member sends the client away while it is cut off.
+    /// Whether this is a keep-alive whose client the member sends away while it is cut off.
     pub may_move: bool,
     pub _held: Held,
 }

@@ -200,7 +200,7 @@ async fn slow_member_keeps_a_connection_until_it_needs_a_quorum() {
 }
 
 #[tokio::test]
-async fn client_of_a_load_balancer_stays_from_a_lost_quorum_until_the_member_serves() {
+async fn client_of_a_balancer_stays_from_a_lost_quorum_until_the_member_serves() {
     for first in [Serving::CutOff, Serving::NoQuorum] {
         let served = Served::joined();
         let (mut client, mut connection) = connect(&served).await;
