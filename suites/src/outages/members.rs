@@ -23,6 +23,7 @@ pub struct Members {
     pub cluster: Cluster,
     /// The password of the user `root`, if authentication is enabled.
     pub password: Option<String>,
+    is_etcd: bool,
     etcdctl: PathBuf,
     /// An open file without a name, which fills a volume until it is closed.
     filler: Option<File>,
@@ -63,6 +64,7 @@ impl Members {
         let mut members = Self {
             cluster,
             password: None,
+            is_etcd: quorate.is_none(),
             etcdctl: tools.etcdctl.clone(),
             filler: None,
         };
@@ -97,6 +99,16 @@ impl Members {
         let printed: Value = serde_json::from_str(&printed)?;
         let id = printed[0]["Status"]["header"]["member_id"].as_u64();
         Ok(format!("{:x}", id.context("the status has no member ID")?))
+    }
+
+    /// Stops a member with SIGTERM. etcd can hang while it stops, and is then killed.
+    pub fn stop(&mut self, slot: usize) -> Result<()> {
+        let stopped = self.cluster.terminate(slot);
+        if stopped.is_err() && self.is_etcd {
+            self.cluster.kill(slot);
+            return Ok(());
+        }
+        stopped
     }
 
     pub fn await_health(&mut self, slot: usize) -> Result<()> {

@@ -107,7 +107,7 @@ impl Player<'_> {
             Step::SilenceConnections(member) => network.sever(slot(member), "DROP")?,
             Step::SilenceDns => network.silence_dns()?,
             Step::Vanish => Network::remove_host(VANISHING_HOST)?,
-            Step::Stop(member) => members.cluster.terminate(slot(member))?,
+            Step::Stop(member) => members.stop(slot(member))?,
             Step::Kill(member) => members.cluster.kill(slot(member)),
             Step::Start(member) => members.cluster.spawn(slot(member), &[])?,
             Step::AwaitHealth(member) => members.await_health(slot(member))?,
