@@ -3,7 +3,7 @@
 //! Renewals bypass the log, and expiries are proposed. A follower forwards its pending lease
 //! requests to the leader in one message.
 //!
-//! A response is valid once a read round that started with its request is confirmed in the same
+//! A response is valid once a read round that started after its request is confirmed in the same
 //! term. Any later leader must then have taken over after the client's request arrived, and it
 //! gives each active lease a full TTL from that point. The leader first applies what it has
 //! committed, so the response does not depend on the state of the member that asks.
@@ -46,6 +46,19 @@ struct LeaseBatch {
     replies: Vec<LeaseReply>,
     answers: Option<Vec<Option<u64>>>,
     barrier: Answer<Result<(), RequestError>>,
+}
+
+impl LeaseBatch {
+    /// Returns whether the leader's response is no longer expected. A batch that has one only waits
+    /// for its barrier, which has its own limit.
+    fn is_lost(&self, now_ms: u64, election_ms: u64) -> bool {
+        // If the barrier is late too, the link may just be slow, and the log would be slower still.
+        let patience_ms = match self.barrier.is_empty() {
+            true => 2 * election_ms,
+            false => election_ms,
+        };
+        self.answers.is_none() && now_ms > self.since_ms + patience_ms
+    }
 }
 
 /// A batch of lease requests that this leader has received from a member, possibly itself.
@@ -231,7 +244,8 @@ impl Core {
         questions.into_iter().map(answer).collect()
     }
 
-    /// Sends the queued lease requests to the leader, once a ReadIndex round can start with them.
+    /// Sends the queued lease requests to the leader. They do not wait for a read round to end,
+    /// because a lease could expire meanwhile.
     pub(super) fn flush_leases(&mut self) {
         // While many leases are due, the next checkpoint does not wait for a tick.
         if self.leads() && self.leases.has_backlog && self.all_keep_up() {
@@ -241,10 +255,6 @@ impl Core {
         let leases = &mut self.leases;
         let now_us = self.time.us();
         if leases.due_us().is_some_and(|due_us| now_us < due_us) {
-            return;
-        }
-        leases.gathering = None;
-        if !self.reads.has_room() {
             return;
         }
 
@@ -313,11 +323,12 @@ impl Core {
     }
 
     pub(super) fn tick_leases(&mut self) {
-        let oldest_ms = self.time.ms().saturating_sub(self.config.election_ms);
-        // A batch that the leader has answered only waits for its barrier, which has its own limit.
+        let now_ms = self.time.ms();
+        let election_ms = self.config.election_ms;
+        let oldest_ms = now_ms.saturating_sub(election_ms);
         self.leases
             .asked
-            .retain(|_, asked| asked.since_ms >= oldest_ms || asked.answers.is_some());
+            .retain(|_, asked| !asked.is_lost(now_ms, election_ms));
         self.leases.inquiries.retain(|it| it.since_ms >= oldest_ms);
 
         self.follow_leases();

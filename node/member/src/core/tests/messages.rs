@@ -6,6 +6,7 @@ use crate::core::input::Input;
 use crate::peer::{Capabilities, LeaseQuestion, PeerMessage, Protocol};
 use crate::reply::{Answer, Reply};
 use quorate_raft::{AppendOutcome, Envelope, LogIndex, MemberId, Message, ReadId, Term};
+use tokio::sync::oneshot::error::TryRecvError;
 
 fn follower() -> TestCore {
     let mut lone = TestCore::of(3, 1 << 20);
@@ -62,16 +63,22 @@ fn renewed() -> (TestCore, Answer<Option<u64>>, ReadId) {
     renewed_on(follower())
 }
 
-fn renewed_on(mut lone: TestCore) -> (TestCore, Answer<Option<u64>>, ReadId) {
-    let (reply, mut answer) = Reply::channel();
+/// Starts a keep-alive. Returns its result and the number of the call that asks the leader.
+fn ask_to_renew(lone: &mut TestCore) -> (Answer<Option<u64>>, u64) {
+    let (reply, answer) = Reply::channel();
     let id = 7;
     let renews = true;
     let question = LeaseQuestion { id, renews };
     lone.core.input(Input::Lease { question, reply });
     lone.turn();
-    let PeerMessage::Leases { call, .. } = lone.sent[0].1 else {
+    let Some((_, PeerMessage::Leases { call, .. })) = lone.sent.first() else {
         panic!("the leader is not asked: {:?}", lone.sent);
     };
+    (answer, *call)
+}
+
+fn renewed_on(mut lone: TestCore) -> (TestCore, Answer<Option<u64>>, ReadId) {
+    let (mut answer, call) = ask_to_renew(&mut lone);
     let round = asked_round(&mut lone).unwrap();
     let answers = vec![Some(9000)];
     lone.hear(lone.peers[0], PeerMessage::LeasesReply { call, answers });
@@ -84,6 +91,43 @@ fn lease_renewal_succeeds_once_a_read_barrier_confirms_the_leader() {
     let (mut lone, mut answer, round) = renewed();
     confirm(&mut lone, 2, round);
     assert_eq!(answer.try_recv(), Ok(Some(9000)));
+}
+
+#[test]
+fn lease_renewal_is_sent_during_an_earlier_round_and_confirmed_by_the_next() {
+    let mut lone = follower();
+    let _read = read(&mut lone);
+    let earlier = asked_round(&mut lone).unwrap();
+
+    let (mut answer, call) = ask_to_renew(&mut lone);
+    let answers = vec![Some(9000)];
+    lone.hear(lone.peers[0], PeerMessage::LeasesReply { call, answers });
+    confirm(&mut lone, 2, earlier);
+    assert!(answer.try_recv().is_err(), "that round started too early");
+
+    let next = asked_round(&mut lone).unwrap();
+    confirm(&mut lone, 2, next);
+    assert_eq!(answer.try_recv(), Ok(Some(9000)));
+}
+
+#[test]
+fn lease_renewal_waits_longer_for_the_leader_if_the_barrier_is_late_too() {
+    for (is_confirmed, patience_ms) in [(true, 1000), (false, 2000)] {
+        let mut lone = follower();
+        let (mut answer, _) = ask_to_renew(&mut lone);
+        let round = asked_round(&mut lone).unwrap();
+        if is_confirmed {
+            confirm(&mut lone, 2, round);
+        }
+
+        let mut is_pending_at = |now_ms: u64| {
+            lone.core.set_now_us(now_ms * 1000);
+            lone.core.tick();
+            answer.try_recv() == Err(TryRecvError::Empty)
+        };
+        assert!(is_pending_at(patience_ms));
+        assert!(!is_pending_at(patience_ms + 1));
+    }
 }
 
 #[test]
