@@ -70,9 +70,10 @@ fn serving(facts: &Facts, before: Serving, election_ms: u64) -> Serving {
     } else if facts.is_quarantined {
         Serving::Starting
     } else if facts.unconfirmed_ms >= UNCONFIRMED_ELECTIONS * election_ms {
-        // After an election, the others report their quorum just before this member notices it.
+        // The others report a quorum for an election timeout after each of their rounds, even if
+        // the leader is as slow for them as for this member.
         match facts.others_viable_ms {
-            Some(ms) if ms >= election_ms / 2 => Serving::CutOff,
+            Some(ms) if ms >= 3 * election_ms / 2 => Serving::CutOff,
             Some(_) | None => Serving::NoQuorum,
         }
     } else if before == Serving::Starting && !facts.has_leader && facts.others_viable_ms.is_none() {
@@ -410,8 +411,8 @@ mod tests {
             })
         };
         assert_eq!(alone(1999, Some(60_000)), UNCHANGED);
-        assert_eq!(alone(2000, Some(500)), [CutOff; 9]);
-        assert_eq!(alone(2000, Some(499)), [NoQuorum; 9]);
+        assert_eq!(alone(2000, Some(1500)), [CutOff; 9]);
+        assert_eq!(alone(2000, Some(1499)), [NoQuorum; 9]);
         assert_eq!(alone(2000, None), [NoQuorum; 9]);
         // A new cluster, or a sole voter, makes no connection wait for its first election.
         assert_eq!(alone(0, None)[..2], [OK, NoQuorum]);
