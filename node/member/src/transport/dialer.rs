@@ -17,8 +17,8 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The connect timeout for one address on a fast network. It is short, because a peer that has
-/// moved is found only by the next attempt, which resolves its name again.
+/// The connect timeout for a known address. It is short, because a peer that has moved is found
+/// only afterward, when its name is resolved.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A connection is closed if its data stays unacknowledged for this long.
@@ -129,6 +129,11 @@ impl ConnectError {
         }
     }
 
+    /// Returns whether the address has not responded in time.
+    pub(super) fn is_timeout(&self) -> bool {
+        matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::TimedOut)
+    }
+
     fn is_port_closed(&self) -> bool {
         matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused)
     }
@@ -169,8 +174,8 @@ impl Dialer {
         }
     }
 
-    /// Returns the connect timeout for one address. A longer one than the handshake's would only
-    /// delay the attempt at the next address.
+    /// Returns the connect timeout for a resolved address. A longer one than the handshake's would
+    /// only delay the attempt at the next address.
     pub(super) fn connect_timeout(&self) -> Duration {
         (CONNECT_TIMEOUT + self.round_trip_max).min(HANDSHAKE_TIMEOUT)
     }
@@ -192,9 +197,10 @@ impl Dialer {
         &self,
         place: &Place,
         hello: &Hello,
+        connect_timeout: Duration,
     ) -> Result<(PeerStream, HelloReply), ConnectError> {
         let attempt = |capabilities| {
-            let stream = self.connect(place, self.connect_timeout())?;
+            let stream = self.connect(place, connect_timeout)?;
             let hello = Hello {
                 capabilities,
                 ..hello.clone()

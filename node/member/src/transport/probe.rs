@@ -52,7 +52,7 @@ fn is_down(route: &Route) -> bool {
         // Prefer the last address: DNS is slow, and the name of a deleted pod no longer resolves.
         let response = match route.known.first() {
             Some(place) => match route.dialer.query_membership(place, LOST_SYN_TIMEOUT) {
-                Err(ConnectError::Io(error)) if error.kind() == ErrorKind::TimedOut => {
+                Err(error) if error.is_timeout() => {
                     route.dialer.query_membership(place, CONNECT_TIMEOUT)
                 }
                 response => response,

@@ -4,12 +4,13 @@
 //! because the handshake and TLS reject a different peer at an old address.
 
 use super::address::{self, Place, Resolver};
-use super::dialer::{ConnectError, Dialer};
+use super::dialer::{CONNECT_TIMEOUT, ConnectError, Dialer};
 use super::hello::{Hello, HelloReply};
 use super::stream::PeerStream;
 use quorate_raft::mark;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// How a peer is reached.
 #[derive(Clone)]
@@ -35,23 +36,22 @@ impl Route {
 
     /// Dials the peer and exchanges hellos.
     pub(super) fn open(&self, hello: &Hello) -> Result<(PeerStream, HelloReply), ConnectError> {
-        self.try_each(|place| self.dialer.open(place, hello))
+        self.try_each(|place, timeout| self.dialer.open(place, hello, timeout))
     }
 
     /// Asks the node for the replicated membership, encoded, and for its epoch.
     pub fn query_membership(&self) -> Result<(Vec<u8>, u64), ConnectError> {
-        let timeout = self.dialer.connect_timeout();
-        self.try_each(|place| self.dialer.query_membership(place, timeout))
+        self.try_each(|place, timeout| self.dialer.query_membership(place, timeout))
     }
 
     /// Tries one address after the other, until the peer has accepted or rejected the attempt.
     fn try_each<T>(
         &self,
-        attempt: impl Fn(&Place) -> Result<T, ConnectError>,
+        attempt: impl Fn(&Place, Duration) -> Result<T, ConnectError>,
     ) -> Result<T, ConnectError> {
         let mut failed = Vec::new();
         for place in &self.known {
-            match attempt(place) {
+            match attempt(place, CONNECT_TIMEOUT) {
                 Err(error) if !error.is_final() => failed.push((place, error)),
                 result => return result,
             }
@@ -65,11 +65,14 @@ impl Route {
             Some((_, known_error)) => known_error,
             None => ConnectError::Io(error),
         })?;
+
+        // A known address that has timed out gets another attempt, because its link may be slow.
+        failed.retain(|(_, error)| !error.is_timeout());
         let mut failure = ConnectError::Io(io::ErrorKind::NotFound.into());
         for place in &places {
             let result = match failed.iter().position(|(tried, _)| *tried == place) {
                 Some(at) => Err(failed.swap_remove(at).1),
-                None => attempt(place),
+                None => attempt(place, self.dialer.connect_timeout()),
             };
             match result {
                 Err(error) if !error.is_final() => failure = failure.or_clearer(error),

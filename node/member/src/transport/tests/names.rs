@@ -2,6 +2,7 @@
 
 use super::*;
 use quorate_base::env::{Listener, Socket};
+use std::net::{IpAddr, Ipv4Addr};
 
 /// The real network, with a DNS server that knows one address for every name, or none.
 struct Dns(Mutex<Option<SocketAddr>>);
@@ -81,4 +82,45 @@ fn saved_address_of_a_peer_that_has_moved_is_replaced_from_dns() {
         a.transport.addresses(),
         [(MemberId(2), address("127.0.0.1"))]
     );
+}
+
+/// A network on which every connection attempt times out. It records their addresses and timeouts.
+#[derive(Default)]
+struct Silent(Mutex<Vec<(SocketAddr, Duration)>>);
+
+const RESOLVED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2)), 2380);
+
+impl Network for Silent {
+    fn listen(&self, _: SocketAddr) -> io::Result<Box<dyn Listener>> {
+        unreachable!("a route does not listen")
+    }
+
+    fn resolve(&self, _: &str) -> io::Result<Vec<SocketAddr>> {
+        Ok(vec![RESOLVED])
+    }
+
+    fn connect(&self, to: SocketAddr, timeout: Duration) -> io::Result<Arc<dyn Socket>> {
+        self.0.lock().push((to, timeout));
+        Err(io::ErrorKind::TimedOut.into())
+    }
+}
+
+#[test]
+fn only_a_resolved_address_gets_the_time_for_a_slow_link() {
+    let outdated = SocketAddr::from(([10, 0, 0, 1], 2380));
+    for saved in [outdated, RESOLVED] {
+        let network = Arc::new(Silent::default());
+        let dialer = Dialer {
+            network: network.clone(),
+            round_trip_max: Duration::from_secs(3),
+            ..Dialer::real(None)
+        };
+        let mut route = Route::new(&dialer, &["http://m2.example:2380".to_owned()]);
+        route.known = address::places_at(&route.urls, saved.ip());
+
+        route.query_membership().unwrap_err();
+
+        let [short, long] = [1, 4].map(Duration::from_secs);
+        assert_eq!(*network.0.lock(), [(saved, short), (RESOLVED, long)]);
+    }
 }
