@@ -14,6 +14,7 @@ use std::collections::VecDeque;
 use std::io::Write;
 use std::net::Shutdown;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The maximum bytes queued for a slow connection.
 pub const BACKLOG_BYTES_MAX: usize = 64 << 20;
@@ -71,6 +72,14 @@ impl Outbound {
         let mut state = self.state.lock();
         if (state.stream.as_ref()).is_some_and(|current| Arc::ptr_eq(current, stream)) {
             self.drop_stream(&mut state);
+        }
+    }
+
+    /// Sets how long the kernel keeps trying to deliver, which it does even after a disconnection.
+    pub fn set_silence_max(&self, silence: Duration) {
+        if let Some(stream) = &self.state.lock().stream {
+            // A socket that rejects the option has failed already.
+            let _ = stream.socket().set_silence_max(silence);
         }
     }
 

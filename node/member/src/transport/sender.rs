@@ -33,6 +33,9 @@ const BACKOFF_MAX: Duration = Duration::from_millis(500);
 const REFUSAL_MS: u64 = 1500;
 /// The shortest silence after which a connection is replaced. TCP needs time to retransmit.
 const SILENCE_MS_MIN: u64 = 2000;
+/// The same for the connection for entries, as in etcd. It stalls for longer on a congested link,
+/// and its entries would then hold up the control connection.
+const ENTRIES_SILENCE_MS_MIN: u64 = 5000;
 /// How long entries use the control connection after their own has failed. If the network drops
 /// large packets, they then hold up the heartbeats, and the peers elect another leader.
 const SHARING_TIME: Duration = Duration::from_secs(10);
@@ -204,6 +207,10 @@ impl Link {
         if self.control.is_connected() {
             self.control.disconnect();
         }
+
+        // After a partition, the kernel must not deliver writes that their callers have given up.
+        let silence = self.silence_max(Purpose::Messages);
+        self.entries.set_silence_max(silence);
         self.entries.disconnect();
         self.wake.notify_all();
     }
@@ -315,7 +322,7 @@ impl Link {
         let stream = Arc::new(stream);
         outbound.attach(Arc::clone(&stream));
 
-        let silence = self.silence_max();
+        let silence = self.silence_max(purpose);
         let watch = move || liveness::watch(&outbound, &stream, silence);
         if liveness::is_supported(peer)
             && let Err(error) = spawn(&format!("pings-{}", self.peer), watch)
@@ -326,8 +333,12 @@ impl Link {
 
     /// Returns how long the data of a connection may stay unconfirmed. A member counts as cut off
     /// after two election timeouts, so a shorter limit would disconnect one that is only slow.
-    fn silence_max(&self) -> Duration {
-        Duration::from_millis((2 * self.local.election_ms).max(SILENCE_MS_MIN))
+    fn silence_max(&self, purpose: Purpose) -> Duration {
+        let min_ms = match purpose {
+            Purpose::Entries => ENTRIES_SILENCE_MS_MIN,
+            _ => SILENCE_MS_MIN,
+        };
+        Duration::from_millis((2 * self.local.election_ms).max(min_ms))
     }
 
     /// Passes on why a dial has failed. Each kind of failure is logged once, because a peer may be
@@ -439,7 +450,7 @@ impl Link {
             .map_err(ConnectError::RefusedHere)?;
         // The kernel gets the same limit as the pings, so that it does not deliver the writes of a
         // closed connection much later. For an older peer, it is the only limit.
-        let silence = self.silence_max();
+        let silence = self.silence_max(purpose);
         let socket = stream.socket();
         socket
             .set_write_timeout(WRITE_TIMEOUT)

@@ -40,6 +40,26 @@ fn control_message_overtakes_entries_that_are_stuck() {
 }
 
 #[test]
+fn entries_that_are_stuck_keep_their_connection_for_five_seconds() {
+    let start = wait::now();
+    let (a, b) = connected_pair(Capabilities::latest());
+    a.wait_for_entries_connection(2);
+    let link = a.transport.links.lock()[&MemberId(2)].clone();
+
+    b.recorder.state.lock().blocks_entries = true;
+    a.send(2, &forward(1));
+    let closed = wait::until("the connection to close", Duration::from_secs(30), || {
+        !link.has_entries_connection()
+    });
+    let waited = start.elapsed();
+    b.recorder.state.lock().blocks_entries = false;
+    b.recorder.changed.notify_all();
+
+    closed.unwrap();
+    assert!(waited >= Duration::from_secs(5), "{waited:?}");
+}
+
+#[test]
 fn older_peer_gets_everything_in_order_on_one_connection() {
     let (a, b) = connected_pair(Capabilities::of_protocol_4());
     let ping = PeerMessage::Ping { sent_ns: 2 };
