@@ -70,8 +70,8 @@ fn serving(facts: &Facts, before: Serving, election_ms: u64) -> Serving {
     } else if facts.is_quarantined {
         Serving::Starting
     } else if facts.unconfirmed_ms >= UNCONFIRMED_ELECTIONS * election_ms {
-        // The others report a quorum for an election timeout after each of their rounds, even if
-        // the leader is as slow for them as for this member.
+        // Even if the leader is as slow for the others, they report a quorum after each round: for
+        // up to half an election timeout until their next probe, and for one more while it waits.
         match facts.others_viable_ms {
             Some(ms) if ms >= 3 * election_ms / 2 => Serving::CutOff,
             Some(_) | None => Serving::NoQuorum,
