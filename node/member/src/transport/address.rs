@@ -12,6 +12,9 @@ use std::time::Duration;
 
 /// How long a [`Resolver`] waits for a lookup before it uses the previous result.
 const LOOKUP_PATIENCE: Duration = Duration::from_millis(200);
+/// The most lookups that a [`Resolver`] runs at once. The C library can wait 40 seconds for a lost
+/// response, and a name can appear in the meantime.
+const LOOKUPS_MAX: usize = 32;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
@@ -84,7 +87,7 @@ fn place(url: &str, endpoint: &Endpoint, address: SocketAddr) -> Place {
     }
 }
 
-/// Resolves one list of URLs on a separate thread, so that a silent DNS server blocks no caller.
+/// Resolves one list of URLs on separate threads, so that a silent DNS server blocks no caller.
 #[derive(Default)]
 pub struct Resolver {
     state: Mutex<Lookups>,
@@ -93,13 +96,13 @@ pub struct Resolver {
 
 #[derive(Default)]
 struct Lookups {
-    is_running: bool,
+    running: usize,
     /// The URLs of the last completed lookup, and its result.
     last: Option<(Vec<String>, io::Result<Vec<Place>>)>,
 }
 
 impl Resolver {
-    /// Starts a lookup unless one is running, waits briefly, and returns the latest result.
+    /// Starts a lookup unless too many are running, waits briefly, and returns the latest result.
     pub fn resolve(
         self: &Arc<Self>,
         network: &Arc<dyn Network>,
@@ -109,15 +112,14 @@ impl Resolver {
         if !places_at(urls, any_address).iter().any(Place::needs_dns) {
             return resolve(&**network, urls);
         }
-        let is_running = std::mem::replace(&mut self.state.lock().is_running, true);
-        if !is_running {
-            self.start(Arc::clone(network), urls.to_vec())
-                .inspect_err(|_| self.state.lock().is_running = false)?;
-        }
+
         let mut state = self.state.lock();
-        if state.is_running {
-            self.done.wait_for(&mut state, LOOKUP_PATIENCE);
+        if state.running < LOOKUPS_MAX {
+            self.start(Arc::clone(network), urls.to_vec())?;
+            state.running += 1;
         }
+
+        self.done.wait_for(&mut state, LOOKUP_PATIENCE);
         match state.last.as_ref().filter(|(asked, _)| asked == urls) {
             Some((_, Ok(places))) => Ok(places.clone()),
             Some((_, Err(error))) => Err(io::Error::other(error.to_string())),
@@ -129,10 +131,9 @@ impl Resolver {
         let resolver = Arc::clone(self);
         let thread = spawn("peer-lookup", move || {
             let result = resolve(&*network, &urls);
-            *resolver.state.lock() = Lookups {
-                is_running: false,
-                last: Some((urls, result)),
-            };
+            let mut state = resolver.state.lock();
+            state.running -= 1;
+            state.last = Some((urls, result));
             resolver.done.notify_all();
         });
         thread.map(drop)

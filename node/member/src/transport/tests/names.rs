@@ -124,3 +124,38 @@ fn only_a_resolved_address_gets_the_time_for_a_slow_link() {
         assert_eq!(*network.0.lock(), [(saved, short), (RESOLVED, long)]);
     }
 }
+
+/// A network whose first lookup hangs until its sender is dropped.
+struct FirstLookupHangs(Mutex<Option<std::sync::mpsc::Receiver<()>>>);
+
+impl Network for FirstLookupHangs {
+    fn listen(&self, _: SocketAddr) -> io::Result<Box<dyn Listener>> {
+        unreachable!("a resolver does not listen")
+    }
+
+    fn resolve(&self, _: &str) -> io::Result<Vec<SocketAddr>> {
+        let first = self.0.lock().take();
+        match first.map(|released| released.recv()) {
+            Some(_) => Err(io::ErrorKind::TimedOut.into()),
+            None => Ok(vec![RESOLVED]),
+        }
+    }
+
+    fn connect(&self, _: SocketAddr, _: Duration) -> io::Result<Arc<dyn Socket>> {
+        unreachable!("a resolver does not connect")
+    }
+}
+
+#[test]
+fn lookup_that_hangs_does_not_hold_up_the_next() {
+    let (_release, released) = std::sync::mpsc::channel();
+    let network: Arc<dyn Network> = Arc::new(FirstLookupHangs(Mutex::new(Some(released))));
+    let resolver = Arc::new(address::Resolver::default());
+    let urls = ["http://m2.example:2380".to_owned()];
+
+    wait::until("the address", Duration::from_secs(10), || {
+        let places = resolver.resolve(&network, &urls);
+        places.is_ok_and(|places| places[0].address == RESOLVED)
+    })
+    .unwrap();
+}
