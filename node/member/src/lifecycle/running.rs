@@ -14,7 +14,7 @@ use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::quarantine::Quarantine;
 use crate::reply::Reply;
-use crate::transport::{PeerPort, Transport};
+use crate::transport::{Dialer, PeerPort, Transport};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use quorate_base::env::Environment;
 use quorate_base::env::locks::Mutex;
@@ -58,11 +58,9 @@ impl Running {
         metrics: Arc<Metrics>,
     ) -> Result<Self, LifecycleError> {
         let pid = std::process::id();
-        peers.dialer.round_trip_max = Duration::from_millis(config.election_ms);
-        let max_level = &mut peers.dialer.capabilities.max_level;
-        let limit = config.max_feature_level.map_or(*max_level, FeatureLevel);
-        *max_level = limit.clamp(FeatureLevel::FIRST, *max_level);
-        let (dir, _) = DataDir::open_up_to(*max_level, Arc::clone(&env.disk), &mut *env.rng, pid)?;
+        configure(&mut peers.dialer, config);
+        let max_level = peers.dialer.capabilities.max_level;
+        let (dir, _) = DataDir::open_up_to(max_level, Arc::clone(&env.disk), &mut *env.rng, pid)?;
         let removed = dir.identity().map(|identity| identity.removed);
         let seen = PeersSeen::open(Arc::clone(&env.disk), dir.directory_id(), removed.is_some())?;
         let status = idle_status(&dir, config, &seen);
@@ -165,6 +163,15 @@ impl Running {
             let _ = told.await;
         }
     }
+}
+
+/// Applies the settings that limit the dialer's round trips, and the feature level that it offers.
+fn configure(dialer: &mut Dialer, config: &NodeConfig) {
+    dialer.round_trip_max = Duration::from_millis(config.election_ms);
+
+    let max_level = &mut dialer.capabilities.max_level;
+    let limit = config.max_feature_level.map_or(*max_level, FeatureLevel);
+    *max_level = limit.clamp(FeatureLevel::FIRST, *max_level);
 }
 
 impl Drop for Running {
