@@ -148,7 +148,7 @@ impl Network for FirstLookupHangs {
 
 #[test]
 fn lookup_that_hangs_does_not_hold_up_the_next() {
-    let (_release, released) = std::sync::mpsc::channel();
+    let (_release, released) = std::sync::mpsc::sync_channel(0);
     let network: Arc<dyn Network> = Arc::new(FirstLookupHangs(Mutex::new(Some(released))));
     let resolver = Arc::new(address::Resolver::default());
     let urls = ["http://m2.example:2380".to_owned()];
