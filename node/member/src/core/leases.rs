@@ -244,8 +244,8 @@ impl Core {
         questions.into_iter().map(answer).collect()
     }
 
-    /// Sends the queued lease requests to the leader. During a read round, that takes until the
-    /// next turn, and not until the round ends, because a lease could expire meanwhile.
+    /// Sends the queued lease requests to the leader. They do not wait for a read round to end,
+    /// because a lease could expire in the meantime.
     pub(super) fn flush_leases(&mut self) {
         // While many leases are due, the next checkpoint does not wait for a tick.
         if self.leads() && self.leases.has_backlog && self.all_keep_up() {

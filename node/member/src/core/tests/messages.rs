@@ -94,7 +94,7 @@ fn lease_renewal_succeeds_once_a_read_barrier_confirms_the_leader() {
 }
 
 #[test]
-fn lease_renewal_is_sent_during_an_earlier_round_and_confirmed_by_the_next() {
+fn lease_renewal_is_sent_during_a_round_and_confirmed_by_the_next() {
     let mut lone = follower();
     let _read = read(&mut lone);
     let earlier = asked_round(&mut lone).unwrap();
