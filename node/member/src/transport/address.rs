@@ -12,8 +12,8 @@ use std::time::Duration;
 
 /// How long a [`Resolver`] waits for a lookup before it uses the previous result.
 const LOOKUP_PATIENCE: Duration = Duration::from_millis(200);
-/// The most lookups that a [`Resolver`] runs at once. The C library can wait 40 seconds for a lost
-/// response, and a name can appear in the meantime.
+/// The most lookups that a [`Resolver`] runs at once. They overlap because a name can appear while
+/// the C library still waits for a lost response.
 const LOOKUPS_MAX: usize = 32;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,9 +96,18 @@ pub struct Resolver {
 
 #[derive(Default)]
 struct Lookups {
+    started: u64,
     running: usize,
-    /// The URLs of the last completed lookup, and its result.
-    last: Option<(Vec<String>, io::Result<Vec<Place>>)>,
+    /// Of the completed lookups, the one that started last.
+    latest: Option<Lookup>,
+}
+
+/// A completed lookup.
+struct Lookup {
+    /// How many lookups had started before this one.
+    number: u64,
+    urls: Vec<String>,
+    places: io::Result<Vec<Place>>,
 }
 
 impl Resolver {
@@ -115,26 +124,41 @@ impl Resolver {
 
         let mut state = self.state.lock();
         if state.running < LOOKUPS_MAX {
-            self.start(Arc::clone(network), urls.to_vec())?;
+            self.start(state.started, Arc::clone(network), urls.to_vec())?;
+            state.started += 1;
             state.running += 1;
         }
 
         self.done.wait_for(&mut state, LOOKUP_PATIENCE);
-        match state.last.as_ref().filter(|(asked, _)| asked == urls) {
-            Some((_, Ok(places))) => Ok(places.clone()),
-            Some((_, Err(error))) => Err(io::Error::other(error.to_string())),
+        let latest = state.latest.as_ref().filter(|lookup| lookup.urls == urls);
+        match latest.map(|lookup| &lookup.places) {
+            Some(Ok(places)) => Ok(places.clone()),
+            Some(Err(error)) => Err(io::Error::other(error.to_string())),
             None => Err(io::Error::other("the DNS lookup has not completed yet")),
         }
     }
 
-    fn start(self: &Arc<Self>, network: Arc<dyn Network>, urls: Vec<String>) -> io::Result<()> {
+    fn start(
+        self: &Arc<Self>,
+        number: u64,
+        network: Arc<dyn Network>,
+        urls: Vec<String>,
+    ) -> io::Result<()> {
         let resolver = Arc::clone(self);
         let thread = spawn("peer-lookup", move || {
-            let result = resolve(&*network, &urls);
+            let places = resolve(&*network, &urls);
+
+            // A lookup that has hung must not replace the result of a later one.
             let mut state = resolver.state.lock();
             state.running -= 1;
-            state.last = Some((urls, result));
-            resolver.done.notify_all();
+            if state.latest.as_ref().is_none_or(|it| it.number < number) {
+                state.latest = Some(Lookup {
+                    number,
+                    urls,
+                    places,
+                });
+                resolver.done.notify_all();
+            }
         });
         thread.map(drop)
     }

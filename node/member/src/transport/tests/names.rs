@@ -3,6 +3,7 @@
 use super::*;
 use quorate_base::env::{Listener, Socket};
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 /// The real network, with a DNS server that knows one address for every name, or none.
 struct Dns(Mutex<Option<SocketAddr>>);
@@ -125,20 +126,22 @@ fn only_a_resolved_address_gets_the_time_for_a_slow_link() {
     }
 }
 
-/// A network whose first lookup hangs until its sender is dropped.
-struct FirstLookupHangs(Mutex<Option<std::sync::mpsc::Receiver<()>>>);
+/// Completes one lookup with an address. The lookup times out if this is dropped.
+type Response = SyncSender<SocketAddr>;
 
-impl Network for FirstLookupHangs {
+/// A network whose lookups hang until the test responds.
+struct ManualDns(SyncSender<Response>);
+
+impl Network for ManualDns {
     fn listen(&self, _: SocketAddr) -> io::Result<Box<dyn Listener>> {
         unreachable!("a resolver does not listen")
     }
 
     fn resolve(&self, _: &str) -> io::Result<Vec<SocketAddr>> {
-        let first = self.0.lock().take();
-        match first.map(|released| released.recv()) {
-            Some(_) => Err(io::ErrorKind::TimedOut.into()),
-            None => Ok(vec![RESOLVED]),
-        }
+        let (response, responded) = sync_channel(0);
+        let _ = self.0.send(response);
+        let address = responded.recv().map_err(|_| io::ErrorKind::TimedOut)?;
+        Ok(vec![address])
     }
 
     fn connect(&self, _: SocketAddr, _: Duration) -> io::Result<Arc<dyn Socket>> {
@@ -146,16 +149,64 @@ impl Network for FirstLookupHangs {
     }
 }
 
-#[test]
-fn lookup_that_hangs_does_not_hold_up_the_next() {
-    let (_release, released) = std::sync::mpsc::sync_channel(0);
-    let network: Arc<dyn Network> = Arc::new(FirstLookupHangs(Mutex::new(Some(released))));
-    let resolver = Arc::new(address::Resolver::default());
-    let urls = ["http://m2.example:2380".to_owned()];
+/// A resolver for one name, on a [`ManualDns`].
+struct Lookups {
+    resolver: Arc<address::Resolver>,
+    network: Arc<dyn Network>,
+}
 
-    wait::until("the address", Duration::from_secs(10), || {
-        let places = resolver.resolve(&network, &urls);
-        places.is_ok_and(|places| places[0].address == RESOLVED)
-    })
-    .unwrap();
+impl Lookups {
+    fn new() -> (Self, Receiver<Response>) {
+        let (ask, asked) = sync_channel(0);
+        let lookups = Self {
+            resolver: Arc::default(),
+            network: Arc::new(ManualDns(ask)),
+        };
+        (lookups, asked)
+    }
+
+    fn resolve(&self) -> Option<SocketAddr> {
+        let urls = ["http://m2.example:2380".to_owned()];
+        let places = self.resolver.resolve(&self.network, &urls).ok()?;
+        Some(places[0].address)
+    }
+
+    /// Each lookup's thread holds the resolver.
+    fn running(&self) -> usize {
+        Arc::strong_count(&self.resolver) - 1
+    }
+
+    fn wait_until_running(&self, count: usize) {
+        let has_ended = || self.running() == count;
+        wait::until("a lookup to end", Duration::from_secs(10), has_ended).unwrap();
+    }
+}
+
+#[test]
+fn lookup_that_hangs_neither_holds_up_nor_replaces_a_later_one() {
+    let (lookups, asked) = Lookups::new();
+    let [earlier, later] = [(); 2].map(|()| {
+        assert_eq!(lookups.resolve(), None);
+        asked.recv_timeout(Duration::from_secs(10)).unwrap()
+    });
+
+    later.send(RESOLVED).unwrap();
+    lookups.wait_until_running(1);
+    drop(earlier);
+    lookups.wait_until_running(0);
+
+    assert_eq!(lookups.resolve(), Some(RESOLVED));
+}
+
+#[test]
+fn lookups_that_hang_take_at_most_32_threads() {
+    let (lookups, _asked) = Lookups::new();
+
+    std::thread::scope(|scope| {
+        for _ in 0..40 {
+            scope.spawn(|| lookups.resolve());
+        }
+    });
+
+    assert_eq!(lookups.running(), 32);
 }
