@@ -33,8 +33,8 @@ const BACKOFF_MAX: Duration = Duration::from_millis(500);
 const REFUSAL_MS: u64 = 1500;
 /// The shortest silence after which a connection is replaced. TCP needs time to retransmit.
 const SILENCE_MS_MIN: u64 = 2000;
-/// The same for the connection for entries, as in etcd. It stalls for longer on a congested link,
-/// and its entries would then hold up the control connection.
+/// The same for the connection for entries. It stalls for longer on a congested link, and its
+/// entries would then hold up the control connection.
 const ENTRIES_SILENCE_MS_MIN: u64 = 5000;
 /// How long entries use the control connection after their own has failed. If the network drops
 /// large packets, they then hold up the heartbeats, and the peers elect another leader.

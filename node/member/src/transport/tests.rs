@@ -11,6 +11,7 @@ mod names;
 mod protocols;
 mod proxies;
 mod secure;
+mod silence;
 mod versions;
 
 use super::*;
