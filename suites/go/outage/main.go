@@ -65,6 +65,8 @@ type outage struct {
 	lastFault time.Time
 	// healed is zero until the outage is over.
 	healed time.Time
+	// started is closed when all watches and leases exist.
+	started chan struct{}
 	// stopped is closed when no further request may start.
 	stopped  chan struct{}
 	requests sync.WaitGroup
@@ -109,6 +111,7 @@ func (o *outage) start() {
 		}
 		starting.Wait()
 	}
+	close(o.started)
 	log.Print("the clients have started")
 
 	for _, client := range o.clients {
@@ -192,7 +195,7 @@ func main() {
 	flag.Parse()
 	log.SetFlags(log.Ltime | log.Lmicroseconds | log.LUTC)
 
-	o := &outage{plan: readPlan(), stopped: make(chan struct{})}
+	o := &outage{plan: readPlan(), started: make(chan struct{}), stopped: make(chan struct{})}
 	o.busy = &topic{prefix: o.plan.Prefix + "busy/"}
 	o.quiet = &topic{prefix: o.plan.Prefix + "quiet/"}
 	o.bulk = &topic{prefix: o.plan.Prefix + "bulk/"}

@@ -91,6 +91,10 @@ func startRequests(i *instance, described activityPlan) activity {
 	}
 
 	i.requests.Go(func() {
+		// An earlier put could commit before a watch exists, and still count as an event that it
+		// has missed. Large ones can also hang a proxy's connection before the client is set up.
+		<-i.started
+
 		// The copies take turns, so that their requests do not arrive in bursts.
 		due := time.Now().Add(described.interval() * time.Duration(i.number) / time.Duration(len(i.client.copies)))
 		for number := 0; i.sleep(time.Until(due)); number++ {
