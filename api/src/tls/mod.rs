@@ -4,14 +4,15 @@
 //! verifies certificate chains, and [`verify`] runs that check without a connection. [`client`]
 //! connects to a member, and [`reason`] explains why a handshake failed.
 //!
-//! Every connection uses one TLS library (rustls) and one cryptography provider (ring, plus P-521).
-//! This module does not decide what each port requires.
+//! Every connection uses one TLS library (rustls) and one cryptography provider (ring, plus P-521
+//! and ML-KEM). This module does not decide what each port requires.
 //!
 //! Must not know: flags, members, Kubernetes.
 
 pub mod certificate;
 pub mod client;
 pub mod files;
+mod hybrid;
 mod leaf;
 mod names;
 mod p521;
@@ -34,6 +35,10 @@ use std::sync::{Arc, LazyLock};
 /// Returns the cryptography provider for all connections. It is always passed explicitly, so no
 /// process-wide default is needed and no other crate can substitute its own.
 pub fn provider() -> Arc<CryptoProvider> {
-    static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(p521::provider()));
+    static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+        let mut provider = p521::provider();
+        provider.kx_groups.insert(0, &hybrid::X25519MlKem768);
+        Arc::new(provider)
+    });
     Arc::clone(&PROVIDER)
 }

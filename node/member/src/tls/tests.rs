@@ -90,6 +90,25 @@ fn peers_with_the_same_ca_accept_each_other() {
 }
 
 #[test]
+fn tls_1_3_uses_the_key_exchange_of_etcd_without_a_retry() {
+    let dir = TempDir::new().unwrap();
+    let ca = TestCa::new("ca");
+    let settings = peer(dir.path(), "a", &ca.leaf("a", LOCAL), &ca.pem);
+    let port = open(PortName::Peer, &settings);
+    let name = "127.0.0.1".try_into().unwrap();
+    let client = ClientConnection::new(port.client().unwrap(), name).unwrap();
+    let mut caller = Connection::Client(client);
+    let mut callee = Connection::Server(ServerConnection::new(port.server()).unwrap());
+
+    carry(&mut caller, &mut callee, &mut None);
+    carry(&mut callee, &mut caller, &mut None);
+
+    assert!(!caller.is_handshaking());
+    let group = caller.negotiated_key_exchange_group().unwrap();
+    assert_eq!(group.name(), rustls::NamedGroup::X25519MLKEM768);
+}
+
+#[test]
 fn invalid_certificate_is_rejected_with_the_reason() {
     let dir = TempDir::new().unwrap();
     let ca = TestCa::new("ca");
