@@ -4,8 +4,8 @@
 //! verifies certificate chains, and [`verify`] runs that check without a connection. [`client`]
 //! connects to a member, and [`reason`] explains why a handshake failed.
 //!
-//! Every connection uses one TLS library (rustls) and one cryptography provider (ring, plus P-521
-//! and ML-KEM). This module does not decide what each port requires.
+//! Every connection uses rustls and ring. [`provider`] adds P-521 and ML-KEM, which only the
+//! Kubernetes client lacks. This module does not decide what each port requires.
 //!
 //! Must not know: flags, members, Kubernetes.
 
