@@ -5,6 +5,7 @@
 
 use crate::core::Core;
 use crate::core::calls::{Draining, Step};
+use crate::core::serving::departure_ms;
 use crate::peer::{CallRefusal, MemberChange, MemberRequest, Protocol};
 use quorate_base::codec::MEMBERSHIP_IDS_MAX;
 use quorate_kv::switch::Stage;
@@ -193,7 +194,7 @@ impl Core {
     }
 
     /// Asks a voter to send its clients away before `change` removes it. Holds the change until the
-    /// voter has done so, for at most an election timeout.
+    /// voter has done so, or for a limited time.
     fn drain(&mut self, id: MemberId, change: Change) -> Result<(), Held> {
         let index = self.raft.status().membership_index;
         let is_reachable = id == self.id() || self.supports(id, Protocol::SERVING_REPORTS);
@@ -210,7 +211,14 @@ impl Core {
             member: id,
             since_ms: now_ms,
         });
-        match self.is_drained(id) || now_ms >= since_ms + self.config.election_ms {
+
+        // A voter that responds gets time for its clients to leave, and then for their requests.
+        let election_ms = self.config.election_ms;
+        let limit_ms = match id == self.id() || self.serving_report_of(id).is_some() {
+            true => departure_ms(election_ms) + election_ms,
+            false => election_ms,
+        };
+        match self.is_drained(id) || now_ms >= since_ms + limit_ms {
             true => Ok(()),
             false => Err(Held::Draining),
         }

@@ -240,8 +240,7 @@ impl Core {
 
         let since_ms = &mut self.serving.without_clients_since_ms;
         track_since(since_ms, !state.keeps_clients(), now_ms);
-        // Requests can arrive until the clients have learned that they must leave.
-        let have_left = since_ms.is_some_and(|ms| now_ms >= ms + election_ms / 4);
+        let have_left = since_ms.is_some_and(|ms| now_ms >= ms + departure_ms(election_ms));
 
         let report = ServingReport {
             has_quorum: self.has_quorum(),
@@ -314,6 +313,14 @@ impl Core {
             false => self.serving_report_of(id).is_some_and(|it| it.is_drained),
         }
     }
+}
+
+/// Returns how long requests can still arrive after a member has sent its clients away.
+///
+/// A busy member or client needs up to a second. The time grows only slowly with the election
+/// timeout, so that a removal stays within etcdctl's timeout.
+pub(super) fn departure_ms(election_ms: u64) -> u64 {
+    1000.clamp(election_ms / 4, election_ms)
 }
 
 /// Tracks since when a condition has held.

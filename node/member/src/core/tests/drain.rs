@@ -99,3 +99,46 @@ fn voter_that_does_not_respond_delays_its_removal_by_an_election_timeout() {
         assert!(!is_voter(lone, id));
     });
 }
+
+#[test]
+fn voter_that_is_still_busy_delays_its_removal_by_two_election_timeouts() {
+    during_a_removal(|lone, id| {
+        let report = ServingReport {
+            is_leaving: true,
+            ..ServingReport::default()
+        };
+        let stays_busy = |lone: &mut TestCore, ticks| {
+            for _ in 0..ticks {
+                lone.hear(id, PeerMessage::Serving { report });
+                tick(lone);
+            }
+        };
+
+        stays_busy(lone, 16);
+        assert!(is_voter(lone, id));
+
+        stays_busy(lone, 3);
+        assert!(!is_voter(lone, id));
+    });
+}
+
+#[test]
+fn voter_waits_a_second_for_requests_that_are_on_their_way() {
+    let mut lone = TestCore::of(3, 1 << 20);
+    let own = lone.core.id();
+    let report = ServingReport {
+        removes: own,
+        ..ServingReport::default()
+    };
+    let mut is_drained_after = |ticks| {
+        for _ in 0..ticks {
+            lone.hear(lone.peers[0], PeerMessage::Serving { report });
+            lone.tick();
+            lone.core.update_serving();
+        }
+        lone.core.is_drained(own)
+    };
+
+    assert!(!is_drained_after(9));
+    assert!(is_drained_after(2));
+}
