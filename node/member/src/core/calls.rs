@@ -16,8 +16,8 @@ pub enum LocalState {
         term: Term,
     },
     InEffect(LogIndex),
-    /// The leader of `term` was asked to remove member `id`, which is that leader or this member,
-    /// and is no longer known as the leader. The log or the peers will show whether it did.
+    /// The leader of `term` was asked to remove member `id`, and is no longer known as the leader.
+    /// The log or the peers will show whether it did.
     Outlived {
         id: MemberId,
         term: Term,

@@ -336,38 +336,42 @@ impl Core {
         }
     }
 
-    /// Responds to this node's calls whose result the applied state shows.
+    /// Responds to this node's calls whose change the applied state shows, and repeats the removals
+    /// that were lost with their leader.
     fn answer_finished_calls(&mut self) {
         let applied = self.applied();
         let reader = self.store().reader();
         let own_id_if_removed = self.removed.then(|| self.id().0);
 
-        // For a finished call, this returns its ID and whether its change has taken effect.
-        let outcome = |(call, local): (&u64, &LocalCall)| match local.state {
-            // A removed member may never apply its own removal, so do not wait for that entry.
-            _ if matches!(local.request.change, MemberChange::Remove { id, .. } if Some(id) == own_id_if_removed) => {
-                Some((*call, true))
+        let mut finished = Vec::new();
+        for (&call, local) in &mut self.calls.local {
+            match local.state {
+                // A removed member may never apply its own removal, so do not wait for that entry.
+                _ if matches!(local.request.change, MemberChange::Remove { id, .. } if Some(id) == own_id_if_removed) =>
+                {
+                    finished.push(call);
+                }
+                LocalState::InEffect(index) if index <= applied.index => finished.push(call),
+                LocalState::Outlived { id, .. } if reader.members().removed.contains(&id.0) => {
+                    finished.push(call);
+                }
+                // No entry of the old leader can follow one of a later term.
+                LocalState::Outlived { term, .. } if applied.term > term => {
+                    local.state = LocalState::Unsent;
+                }
+                _ => {}
             }
-            LocalState::InEffect(index) if index <= applied.index => Some((*call, true)),
-            // The call waits until the removal is applied, or an entry of a later term is.
-            LocalState::Outlived { id, term } => {
-                let is_removed = reader.members().removed.contains(&id.0);
-                (is_removed || applied.term > term).then_some((*call, is_removed))
-            }
-            LocalState::Unsent | LocalState::Sent { .. } | LocalState::InEffect(_) => None,
-        };
+        }
 
-        for (call, is_done) in Vec::from_iter(self.calls.local.iter().filter_map(outcome)) {
+        for call in finished {
             // A removed member may still be in its own list, so the response leaves it out.
-            let view = is_done.then(|| self.view()).map(|mut view| {
-                let others = view
-                    .members
-                    .iter()
-                    .filter(|member| Some(member.id) != own_id_if_removed);
-                view.members = others.cloned().collect();
-                view
-            });
-            self.end_call(call, view.ok_or(RequestError::LeaderChanged.into()));
+            let mut view = self.view();
+            let others = view
+                .members
+                .iter()
+                .filter(|member| Some(member.id) != own_id_if_removed);
+            view.members = others.cloned().collect();
+            self.end_call(call, Ok(view));
         }
     }
 
@@ -395,11 +399,10 @@ impl Core {
     }
 
     /// Handles a change of leader, after which calls sent to the old one have an unknown outcome.
-    /// Compare-and-set calls are safe to retry, so they are resent. Other calls fail. A removal of
-    /// the old leader or of this member waits instead, because it causes such a change itself.
+    /// Compare-and-set calls are safe to retry, so they are resent. Other removals wait until the
+    /// log shows their outcome, and the remaining calls fail.
     pub(super) fn calls_after_leader_change(&mut self, leader: Option<MemberId>) {
         let term = self.raft.term();
-        let own_id = self.id();
         let mut unknown = Vec::new();
 
         for (&call, local) in &mut self.calls.local {
@@ -416,10 +419,8 @@ impl Core {
 
             if expected(&local.request.change).is_some() {
                 local.state = LocalState::Unsent;
-            } else if let MemberChange::Remove { id, .. } = local.request.change
-                && let id = MemberId(id)
-                && (id == asked || id == own_id)
-            {
+            } else if let MemberChange::Remove { id, .. } = local.request.change {
+                let id = MemberId(id);
                 local.state = LocalState::Outlived { id, term: sent_in };
             } else {
                 unknown.push(call);

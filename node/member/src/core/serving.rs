@@ -317,8 +317,8 @@ impl Core {
 
 /// Returns how long requests can still arrive after a member has sent its clients away.
 ///
-/// A busy member or client needs up to a second. The time grows only slowly with the election
-/// timeout, so that a removal stays within etcdctl's timeout.
+/// A busy member or client needs up to a second. A removal waits this long, so the time does not
+/// grow with the election timeout unless that is extreme.
 pub(super) fn departure_ms(election_ms: u64) -> u64 {
     1000.clamp(election_ms / 4, election_ms)
 }
