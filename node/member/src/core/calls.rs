@@ -11,17 +11,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 pub enum LocalState {
     Unsent,
-    Sent {
-        leader: MemberId,
-        term: Term,
-    },
+    Sent { leader: MemberId, term: Term },
     InEffect(LogIndex),
-    /// The leader of `term` was asked to remove member `id`, and is no longer known as the leader.
-    /// The log or the peers will show whether it did.
-    Outlived {
-        id: MemberId,
-        term: Term,
-    },
 }
 
 pub struct LocalCall {
@@ -29,6 +20,9 @@ pub struct LocalCall {
     pub reply: AdminReply<MembershipView>,
     pub since_ms: u64,
     pub state: LocalState,
+    /// This member has lost a leader that had the call. That leader may have executed some or all
+    /// of it, and may never respond.
+    pub is_in_doubt: bool,
 }
 
 #[derive(Clone, Copy)]

@@ -118,6 +118,7 @@ impl Core {
             reply,
             since_ms,
             state: LocalState::Unsent,
+            is_in_doubt: false,
         };
         self.calls.local.insert(self.calls.next, call);
     }
@@ -345,19 +346,18 @@ impl Core {
 
         let mut finished = Vec::new();
         for (&call, local) in &mut self.calls.local {
-            match local.state {
+            let target = removal_target(&local.request.change);
+            match (&local.state, target) {
                 // A removed member may never apply its own removal, so do not wait for that entry.
-                _ if matches!(local.request.change, MemberChange::Remove { id, .. } if Some(id) == own_id_if_removed) =>
-                {
-                    finished.push(call);
-                }
-                LocalState::InEffect(index) if index <= applied.index => finished.push(call),
-                LocalState::Outlived { id, .. } if reader.members().removed.contains(&id.0) => {
-                    finished.push(call);
-                }
-                // No entry of the old leader can follow one of a later term.
-                LocalState::Outlived { term, .. } if applied.term > term => {
-                    local.state = LocalState::Unsent;
+                (_, Some(id)) if Some(id) == own_id_if_removed => finished.push(call),
+                (LocalState::InEffect(index), _) if *index <= applied.index => finished.push(call),
+                (LocalState::Sent { term, .. }, Some(id)) if local.is_in_doubt => {
+                    if reader.members().removed.contains(&id) {
+                        finished.push(call);
+                    } else if applied.term > *term {
+                        // No entry of the old leader can follow one of a later term.
+                        local.state = LocalState::Unsent;
+                    }
                 }
                 _ => {}
             }
@@ -417,12 +417,10 @@ impl Core {
                 continue;
             }
 
+            local.is_in_doubt = true;
             if expected(&local.request.change).is_some() {
                 local.state = LocalState::Unsent;
-            } else if let MemberChange::Remove { id, .. } = local.request.change {
-                let id = MemberId(id);
-                local.state = LocalState::Outlived { id, term: sent_in };
-            } else {
+            } else if removal_target(&local.request.change).is_none() {
                 unknown.push(call);
             }
         }
@@ -461,6 +459,7 @@ impl Core {
                 self.calls.local.get(&call),
                 Some(LocalCall {
                     state: LocalState::Unsent,
+                    is_in_doubt: false,
                     ..
                 })
             );
@@ -496,6 +495,13 @@ const fn expected(change: &MemberChange) -> Option<u64> {
         | MemberChange::Promote { expected, .. }
         | MemberChange::Remove { expected, .. } => *expected,
         MemberChange::Update { .. } => None,
+    }
+}
+
+const fn removal_target(change: &MemberChange) -> Option<u64> {
+    match change {
+        MemberChange::Remove { id, .. } => Some(*id),
+        _ => None,
     }
 }
 

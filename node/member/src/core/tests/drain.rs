@@ -1,6 +1,6 @@
 //! Tests that a leader lets a voter send its clients away before it removes that voter.
 
-use super::fixture::{TestCore, entry, put};
+use super::fixture::TestCore;
 use crate::core::input::{AdminCall, Input};
 use crate::core::serving::departure_ms;
 use crate::peer::{Capabilities, MemberChange, MemberRequest, PeerMessage, ServingReport};
@@ -148,47 +148,4 @@ fn voter_waits_a_second_for_requests_that_are_on_their_way() {
 fn time_for_clients_to_leave_follows_only_extreme_election_timeouts() {
     let election_timeouts = [100, 1000, 4000, 8000];
     assert_eq!(election_timeouts.map(departure_ms), [100, 1000, 1000, 2000]);
-}
-
-#[test]
-fn removal_that_the_old_leader_has_not_made_goes_to_the_new_one() {
-    let mut lone = TestCore::of(3, 1 << 20);
-    let [old, new] = [lone.peers[0], lone.peers[1]];
-    lone.core.connected = [(old, 0), (new, 0)].into();
-    let heartbeat = || Message::Heartbeat {
-        commit: LogIndex(1),
-        round: 1,
-    };
-    let asked = |lone: &mut TestCore| {
-        (0..2).for_each(|_| lone.tick());
-        let is_call = |(_, message): &(_, _)| matches!(message, PeerMessage::Call { .. });
-        let calls = lone.take_sent().into_iter().filter(is_call);
-        Vec::from_iter(calls.map(|(to, _)| to))
-    };
-
-    lone.hear_raft(old, 2, heartbeat());
-    let request = MemberRequest {
-        caller: Caller::UNKNOWN,
-        change: MemberChange::Remove {
-            id: new.0,
-            expected: None,
-        },
-    };
-    let (reply, mut answer) = Reply::channel();
-    lone.core
-        .input(Input::Admin(AdminCall::Change { request, reply }));
-    assert_eq!(asked(&mut lone), [old]);
-
-    // The removal can still be in the log until an entry of the new term is committed.
-    lone.hear_raft(new, 3, heartbeat());
-    assert_eq!(asked(&mut lone), []);
-
-    let append = Message::Append {
-        prev: lone.core.raft.last(),
-        entries: vec![entry(3, 2, &put(1, 1, b"value"))],
-        commit: LogIndex(2),
-    };
-    lone.hear_raft(new, 3, append);
-    assert_eq!(asked(&mut lone), [new]);
-    assert!(answer.try_recv().is_err());
 }

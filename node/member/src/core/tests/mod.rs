@@ -11,6 +11,7 @@ mod message_filter;
 mod messages;
 mod protocols;
 mod refusals;
+mod removal;
 mod stalled;
 mod views;
 

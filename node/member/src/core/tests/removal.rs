@@ -1,0 +1,98 @@
+//! Tests what happens to a removal that a follower has forwarded, when it loses the leader.
+
+use super::fixture::{TestCore, entry, put};
+use crate::core::input::{AdminCall, Input};
+use crate::peer::{CallRefusal, MemberChange, MemberRequest, PeerMessage};
+use crate::reply::{Answer, Reply};
+use crate::types::{AdminError, MembershipView, RequestError};
+use quorate_kv::Caller;
+use quorate_raft::{LogIndex, MemberId, Message};
+
+const HEARTBEAT: Message = Message::Heartbeat {
+    commit: LogIndex(1),
+    round: 1,
+};
+
+/// Returns a follower that has asked its first peer, the leader of term 2, to remove the second.
+fn asking(expected: Option<u64>) -> (TestCore, Answer<Result<MembershipView, AdminError>>) {
+    let mut lone = TestCore::of(3, 1 << 20);
+    let [leader, other] = [lone.peers[0], lone.peers[1]];
+    lone.core.connected = [(leader, 0), (other, 0)].into();
+    lone.hear_raft(leader, 2, HEARTBEAT);
+
+    let id = other.0;
+    let request = MemberRequest {
+        caller: Caller::UNKNOWN,
+        change: MemberChange::Remove { id, expected },
+    };
+    let (reply, answer) = Reply::channel();
+    lone.core
+        .input(Input::Admin(AdminCall::Change { request, reply }));
+    assert_eq!(asked(&mut lone), [leader]);
+
+    (lone, answer)
+}
+
+/// Returns the members that get a call in the next two ticks.
+fn asked(lone: &mut TestCore) -> Vec<MemberId> {
+    (0..2).for_each(|_| lone.tick());
+
+    let is_call = |(_, message): &(_, _)| matches!(message, PeerMessage::Call { .. });
+    let calls = lone.take_sent().into_iter().filter(is_call);
+    calls.map(|(to, _)| to).collect()
+}
+
+fn commit_in_term_3(lone: &mut TestCore, leader: MemberId) {
+    let append = Message::Append {
+        prev: lone.core.raft.last(),
+        entries: vec![entry(3, 2, &put(1, 1, b"value"))],
+        commit: LogIndex(2),
+    };
+    lone.hear_raft(leader, 3, append);
+}
+
+#[test]
+fn removal_that_the_old_leader_has_not_made_goes_to_the_new_one() {
+    let (mut lone, mut answer) = asking(None);
+    let new = lone.peers[1];
+
+    // The removal can still be in the log until an entry of the new term is committed.
+    lone.hear_raft(new, 3, HEARTBEAT);
+    assert_eq!(asked(&mut lone), []);
+
+    commit_in_term_3(&mut lone, new);
+    assert_eq!(asked(&mut lone), [new]);
+    assert!(answer.try_recv().is_err());
+}
+
+#[test]
+fn removal_that_cannot_be_repeated_times_out() {
+    for expected in [None, Some(1)] {
+        let (mut lone, mut answer) = asking(expected);
+        let new = lone.peers[1];
+
+        lone.core.connected.remove(&new);
+        commit_in_term_3(&mut lone, new);
+        assert_eq!(asked(&mut lone), []);
+
+        // The old leader may have demoted the voter, and "no leader" would promise no effect.
+        lone.core.expire_calls(0);
+        let timeout = AdminError::Request(RequestError::Timeout);
+        assert_eq!(answer.try_recv().unwrap().unwrap_err(), timeout);
+    }
+}
+
+#[test]
+fn rejection_counts_after_the_leader_was_lost_for_a_moment() {
+    let (mut lone, mut answer) = asking(None);
+    let leader = lone.peers[0];
+
+    lone.core.handle_leader_change(None);
+    lone.core.handle_leader_change(Some(leader));
+    let call = lone.core.calls.next;
+    let outcome = Err(CallRefusal::Unhealthy);
+    lone.hear(leader, PeerMessage::CallReply { call, outcome });
+
+    let error = answer.try_recv().unwrap().unwrap_err();
+    assert_eq!(error, AdminError::Unhealthy);
+}
