@@ -4,8 +4,8 @@ use super::address::Place;
 use super::frame::{FrameError, FrameReader};
 use super::hello::{HELLO_BYTES_MAX, Hello, HelloReply, Purpose};
 use super::stream::{PeerStream, failure_within};
-use super::{Local, Route, message};
-use crate::peer::{Capabilities, HelloRefusal, PROTOCOL_MIN};
+use super::{Local, Route, message, negotiation};
+use crate::peer::{Capabilities, HelloRefusal};
 use crate::tls::Port;
 use quorate_api::tls::HandshakeFailure;
 use quorate_base::env::real::RealNetwork;
@@ -199,39 +199,21 @@ impl Dialer {
         hello: &Hello,
         connect_timeout: Duration,
     ) -> Result<(PeerStream, HelloReply), ConnectError> {
-        let attempt = |capabilities| {
+        let attempt = |protocol| {
             let stream = self.connect(place, connect_timeout)?;
             let hello = Hello {
-                capabilities,
+                capabilities: self.capabilities.speaking(protocol),
                 ..hello.clone()
             };
             handshake(&stream, &hello).map(|reply| (stream, reply))
         };
-        let (stream, reply) = self.negotiate(attempt)?;
-        let is_older = reply.capabilities.protocol < self.capabilities.protocol;
-        if !is_older || hello.purpose != Purpose::Messages {
-            return Ok((stream, reply));
-        }
-        // Try the next protocol again, in case the peer was upgraded between two attempts.
-        // Otherwise, it would count as old and block the feature level for this entire connection.
-        match attempt(self.capabilities.speaking(reply.capabilities.protocol + 1)) {
-            Err(ConnectError::Refused(HelloRefusal::Version)) => Ok((stream, reply)),
-            newer => newer,
-        }
-    }
 
-    /// Tries each protocol, the latest first. A peer closes the connection when it rejects one.
-    fn negotiate<T>(
-        &self,
-        attempt: impl Fn(Capabilities) -> Result<T, ConnectError>,
-    ) -> Result<T, ConnectError> {
-        for protocol in (PROTOCOL_MIN..=self.capabilities.protocol).rev() {
-            match attempt(self.capabilities.speaking(protocol)) {
-                Err(ConnectError::Refused(HelloRefusal::Version)) => {}
-                result => return result,
-            }
+        let ours = self.capabilities.protocol;
+        let (protocol, connection) = negotiation::descend(ours, attempt)?;
+        match hello.purpose == Purpose::Messages {
+            true => negotiation::ascend(protocol + 1..=ours, connection, attempt),
+            false => Ok(connection),
         }
-        Err(ConnectError::Refused(HelloRefusal::Version))
     }
 
     /// Asks the node at `place` for the replicated membership, encoded, and for its epoch.
@@ -240,7 +222,11 @@ impl Dialer {
         place: &Place,
         connect_timeout: Duration,
     ) -> Result<(Vec<u8>, u64), ConnectError> {
-        self.negotiate(|capabilities| query(&self.connect(place, connect_timeout)?, capabilities))
+        let attempt = |protocol| {
+            let stream = self.connect(place, connect_timeout)?;
+            query(&stream, self.capabilities.speaking(protocol))
+        };
+        negotiation::descend(self.capabilities.protocol, attempt).map(|(_, answer)| answer)
     }
 
     /// Connects to an address, and starts TLS for an `https://` URL.

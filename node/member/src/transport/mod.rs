@@ -32,6 +32,7 @@ mod hello;
 mod introduction;
 mod liveness;
 mod message;
+mod negotiation;
 mod outbound;
 mod probe;
 mod receiver;
