@@ -177,9 +177,13 @@ impl Core {
                     self.count_refused(&requested.request, why);
                     self.send_outcome(requested.origin, Err(why));
                 }
-                // The call keeps its place. The drain has its own time limit.
+                // The call keeps its place. The drain has its own time limit, and does not count
+                // toward the time that the queued calls may wait.
                 Err(Held::Draining) => {
                     self.calls.queue.push_front(requested);
+                    for queued in &mut self.calls.queue {
+                        queued.since_ms = self.time.ms();
+                    }
                     break;
                 }
                 // The call keeps its place for a while, and is then rejected.
@@ -201,6 +205,11 @@ impl Core {
 
     /// Passes this node's unsent calls to the leader, which may be this member.
     fn send_local_calls(&mut self) {
+        // A caller that has left may have seen since then that nothing has changed.
+        let is_abandoned =
+            |call: &LocalCall| matches!(call.state, LocalState::Unsent) && !call.reply.is_awaited();
+        self.calls.local.retain(|_, call| !is_abandoned(call));
+
         let leads = self.leads();
         let term = self.raft.term();
         let Some(leader) = self.raft.leader() else {
@@ -329,6 +338,12 @@ impl Core {
                     self.leader.rejected(term);
                 }
                 local.state = LocalState::Unsent;
+            }
+            // The lost leader may have demoted the voter, which can itself cause this rejection.
+            Err(CallRefusal::ConfigChanged(_) | CallRefusal::Pending)
+                if local.is_in_doubt && removal_target(&local.request.change).is_some() =>
+            {
+                self.end_call(call, Err(RequestError::LeaderChanged.into()));
             }
             Err(why) => {
                 let expected = expected(&local.request.change);

@@ -102,6 +102,28 @@ fn voter_that_does_not_respond_delays_its_removal_by_an_election_timeout() {
 }
 
 #[test]
+fn removal_that_has_waited_for_drains_still_waits_for_a_transfer() {
+    during_a_removal(|lone, id| {
+        // The drain starts again, as if another one had come first.
+        lone.core.calls.draining = None;
+        let report = ServingReport::default();
+        for _ in 0..18 {
+            lone.hear(id, PeerMessage::Serving { report });
+            tick(lone);
+        }
+
+        let to = Some(lone.peers[1]);
+        let (reply, _answer) = Reply::channel();
+        lone.core
+            .input(Input::Admin(AdminCall::TransferLeader { to, reply }));
+        (0..2).for_each(|_| tick(lone));
+
+        assert!(is_voter(lone, id));
+        assert_eq!(lone.core.calls.queue.len(), 1);
+    });
+}
+
+#[test]
 fn voter_that_is_still_busy_delays_its_removal_by_two_election_timeouts() {
     during_a_removal(|lone, id| {
         let report = ServingReport {

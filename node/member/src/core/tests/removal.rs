@@ -96,3 +96,34 @@ fn rejection_counts_after_the_leader_was_lost_for_a_moment() {
     let error = answer.try_recv().unwrap().unwrap_err();
     assert_eq!(error, AdminError::Unhealthy);
 }
+
+#[test]
+fn lost_removal_is_not_repeated_after_its_caller_has_left() {
+    for expected in [None, Some(1)] {
+        let (mut lone, answer) = asking(expected);
+        let new = lone.peers[1];
+
+        drop(answer);
+        commit_in_term_3(&mut lone, new);
+
+        assert_eq!(asked(&mut lone), []);
+        assert!(lone.core.calls.local.is_empty());
+    }
+}
+
+#[test]
+fn rejected_repetition_does_not_promise_that_nothing_has_changed() {
+    for why in [CallRefusal::ConfigChanged(2), CallRefusal::Pending] {
+        let (mut lone, mut answer) = asking(Some(1));
+        let new = lone.peers[1];
+        commit_in_term_3(&mut lone, new);
+        assert_eq!(asked(&mut lone), [new]);
+
+        let call = lone.core.calls.next;
+        let outcome = Err(why);
+        lone.hear(new, PeerMessage::CallReply { call, outcome });
+
+        let unknown = AdminError::Request(RequestError::LeaderChanged);
+        assert_eq!(answer.try_recv().unwrap().unwrap_err(), unknown);
+    }
+}
