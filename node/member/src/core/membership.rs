@@ -339,10 +339,8 @@ impl Core {
                 }
                 local.state = LocalState::Unsent;
             }
-            // The lost leader may have demoted the voter, which can itself cause this rejection.
-            Err(CallRefusal::ConfigChanged(_) | CallRefusal::Pending)
-                if local.is_in_doubt && removal_target(&local.request.change).is_some() =>
-            {
+            // What the lost leader has done for this call can itself cause these rejections.
+            Err(CallRefusal::ConfigChanged(_) | CallRefusal::Pending) if local.is_in_doubt => {
                 self.end_call(call, Err(RequestError::LeaderChanged.into()));
             }
             Err(why) => {
