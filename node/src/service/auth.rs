@@ -132,7 +132,9 @@ impl Call<'_> {
     ) -> Result<(Revision, String), Status> {
         let _meter = self.client.meter_login(user);
         let token = self.log_in(user, password).await;
-        token.map_err(|error| self.resumable(error))
+
+        // A watch whose member has exited logs in again, and must outlast a short outage.
+        token.map_err(|error| self.resumable(error, true))
     }
 
     /// Verifies the password against the current auth state, and issues a JWT or a simple token.

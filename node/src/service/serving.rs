@@ -143,9 +143,12 @@ impl Call<'_> {
         if needs_leader {
             self.client.note_quorum_use();
         }
-        self.enter_stream().map_err(|error| self.resumable(error))?;
-
         let service = Arc::clone(&self.client.service);
+        // A stream that has just been ended here gets time to find another member.
+        let is_patient = || service.serving() == Serving::CutOff;
+        self.enter_stream()
+            .map_err(|error| self.resumable(error, is_patient()))?;
+
         Ok(async move {
             tokio::select! {
                 biased;
@@ -157,11 +160,13 @@ impl Call<'_> {
 
     /// Extends the text of an error that would make etcd's Go client give up its watches. It does
     /// so if a stream, or the login before it, fails with a text that it knows.
-    pub(super) fn resumable(self, mut error: Status) -> Status {
+    ///
+    /// A client that requires a leader gets etcd's text. If `is_patient`, that happens only an
+    /// election timeout after an open stream would have ended.
+    pub(super) fn resumable(self, mut error: Status, is_patient: bool) -> Status {
         let service = &self.client.service;
-        // A stream that has just been ended here gets time to find another member.
-        let is_early = service.serving() == Serving::CutOff
-            && !(service.until_leaderless_for(LEADERLESS_STREAM_ELECTIONS + 1)).is_zero();
+        let time_left = service.until_leaderless_for(LEADERLESS_STREAM_ELECTIONS + 1);
+        let is_early = is_patient && !time_left.is_zero();
         let is_known = error.code == Code::Unavailable && error.message.starts_with("etcdserver:");
 
         if is_known && (is_early || !self.terms.needs_leader) {

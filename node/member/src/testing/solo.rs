@@ -88,6 +88,13 @@ impl Solo {
         self.change(|status| status.leader = 0);
     }
 
+    /// Like [`Self::lose_leader`], but the loss stays new however long a test takes.
+    pub fn stay_early_in_an_outage(&self) {
+        let shared = &self.handle.shared;
+        shared.leader_lost_ms.store(u64::MAX, Ordering::Relaxed);
+        self.change(|status| status.leader = 0);
+    }
+
     /// Removes the state machine, as during a snapshot installation or after the member has exited.
     pub fn lose_state(&self) {
         self.handle.shared.reader.store(None);

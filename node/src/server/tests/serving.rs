@@ -447,6 +447,22 @@ async fn login_without_a_leader_fails_with_a_text_that_ends_no_watch() {
 }
 
 #[tokio::test]
+async fn login_that_requires_a_leader_ends_no_watch_early_in_an_outage() {
+    let solo = Solo::joined();
+    let service = service(&solo, None, |it| it.election_ms = 10);
+    solo.stay_early_in_an_outage();
+    solo.change(|status| status.catch_up = CatchUp::Blocked);
+    let client = service.client(quorate_kv::Caller::UNKNOWN);
+    let call = client.call(Terms {
+        needs_leader: true,
+        ..Terms::default()
+    });
+
+    let error = call.authenticate("user", String::new()).await.unwrap_err();
+    assert_eq!(error.message, "etcdserver: no leader; try again");
+}
+
+#[tokio::test]
 async fn watch_that_requires_a_leader_opens_during_an_election() {
     let solo = Solo::joined();
     let service = service(&solo, None, |it| it.election_ms = 3_600_000);
