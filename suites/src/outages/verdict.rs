@@ -4,7 +4,7 @@
 
 use super::scenario::{
     Activity, Client, Cut, LARGE_INTERVAL_MS, LARGE_SENDERS, REQUEST_INTERVAL_MS, RETRY_TIMEOUT_MS,
-    Round, Route, Scenario, Step,
+    Round, Route, Scenario, Security, Setting, Step,
 };
 use anyhow::{Context, Result};
 use serde_json::Value;
@@ -92,9 +92,14 @@ pub struct Harm {
 }
 
 /// Returns how often a client may reconnect, because members steer it to the others.
-fn reconnections(client: &Client, round: &Round, members: usize) -> u64 {
+fn reconnections(client: &Client, round: &Round, setting: &Setting) -> u64 {
+    let members = setting.members;
     let connections = client.connections(members) as u64;
-    let moves = round.faults() as u64 * connections * RECONNECTIONS_PER_FAULT;
+    // The login for a replay's second watch needs a quorum, and so makes the client move again.
+    let logs_in = client.activity == Activity::Replay && setting.security == Security::Password;
+    let causes = (round.faults() + usize::from(logs_in)) as u64;
+    let moves = causes * connections * RECONNECTIONS_PER_FAULT;
+
     // A balancer's clients stay on a member that is cut off, and move only if it falls behind.
     let is_throttle = |step: &Step| matches!(step, Step::Throttle { .. });
     let stays = client.route == Route::Balancer && !round.steps.iter().any(is_throttle);
@@ -115,10 +120,10 @@ fn limit(
     [on_quorate, on_etcd]: [&Value; 2],
     client: &Client,
     round: &Round,
-    members: usize,
+    setting: &Setting,
 ) -> Result<u64> {
     let theirs = figure(on_etcd, measure.name())?;
-    let copies = client.copies(members) as u64;
+    let copies = client.copies(setting.members) as u64;
     let faults = round.faults() as u64;
     let interval_ms = match client.activity {
         Activity::Retries => RETRY_TIMEOUT_MS + REQUEST_INTERVAL_MS,
@@ -139,7 +144,7 @@ fn limit(
         Measure::FailedRequests if client.activity == Activity::Nothing => 0,
         // A fault that fails few requests on etcd has not reached all copies.
         Measure::FailedRequests => theirs / SHARE + theirs.clamp(by_chance, copies * by_chance),
-        Measure::Reconnections => theirs / SHARE + reconnections(client, round, members),
+        Measure::Reconnections => theirs / SHARE + reconnections(client, round, setting),
         // etcd needs seconds to stop, so its clients are without their member for longer.
         Measure::Recovery => {
             let lead = figure(on_etcd, OUTAGE)?.saturating_sub(figure(on_quorate, OUTAGE)?);
@@ -169,15 +174,7 @@ pub fn compare(
             let is_judged = |it: &Measure| is_timed || !it.depends_on_speed(client);
             for measure in Measure::ALL.into_iter().filter(is_judged) {
                 let found = figure(ours, measure.name())?;
-                if found
-                    > limit(
-                        measure,
-                        [ours, theirs],
-                        client,
-                        round,
-                        scenario.setting.members,
-                    )?
-                {
+                if found > limit(measure, [ours, theirs], client, round, &scenario.setting)? {
                     harms.push(Harm {
                         round: index,
                         client: *client,
@@ -291,7 +288,8 @@ mod tests {
 
     #[test]
     fn only_a_direct_client_that_needs_a_quorum_may_reconnect_in_a_partition() {
-        let mut round = scenario(ON_LEADER).rounds.remove(0);
+        let mut scenario = scenario(ON_LEADER);
+        let mut round = scenario.rounds.remove(0);
         let wait = Step::Wait { ms: 10_000 };
         let cut = Step::Cut(Cut::Member(Role::LEADER));
         round.steps = vec![wait, Step::Fault, cut, wait, Step::Reconnect, wait];
@@ -303,9 +301,24 @@ mod tests {
             ..ON_LEADER
         };
 
-        assert_eq!(reconnections(&ON_LEADER, &round, 3), 22);
-        assert_eq!(reconnections(&watcher, &round, 3), 2);
-        assert_eq!(reconnections(&BALANCED, &round, 3), 6);
+        assert_eq!(reconnections(&ON_LEADER, &round, &scenario.setting), 22);
+        assert_eq!(reconnections(&watcher, &round, &scenario.setting), 2);
+        assert_eq!(reconnections(&BALANCED, &round, &scenario.setting), 6);
+    }
+
+    #[test]
+    fn replay_may_move_once_more_only_if_it_logs_in() {
+        let replay = Client {
+            activity: Activity::Replay,
+            ..ON_LEADER
+        };
+        let limits = [Security::Anonymous, Security::Tls, Security::Password].map(|security| {
+            let mut scenario = scenario(replay);
+            scenario.setting.security = security;
+            reconnections(&replay, &scenario.rounds[0], &scenario.setting)
+        });
+
+        assert_eq!(limits, [2, 2, 4]);
     }
 
     #[test]
