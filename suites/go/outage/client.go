@@ -85,6 +85,8 @@ type figures struct {
 	OutageMs int `json:"milliseconds of outage"`
 	// CloseCalls counts the leases that survived with less than closeCall to spare.
 	CloseCalls int `json:"close calls"`
+	// UnconfirmedLeases counts the other leases that survived a whole TTL without a confirmed renewal.
+	UnconfirmedLeases int `json:"unconfirmed leases"`
 	// Errors has the first distinct errors.
 	Errors []string `json:"errors"`
 }

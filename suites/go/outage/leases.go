@@ -29,6 +29,8 @@ type holder struct {
 	renewedAt time.Time
 	wasClose  bool
 	isLost    bool
+	// wasUnconfirmed is set if more than a TTL has passed between two acknowledged renewals.
+	wasUnconfirmed bool
 }
 
 func (i *instance) newLease(ttl int64) (lease int64) {
@@ -96,7 +98,10 @@ func (h *holder) renewEvery(interval time.Duration) error {
 		err := within(renewalTimeout, func(ctx context.Context) error { return h.renew(ctx, h.lease) })
 		switch {
 		case err == nil:
-			locked(func() { h.renewedAt = time.Now() })
+			locked(func() {
+				h.wasUnconfirmed = h.wasUnconfirmed || !h.renewedAt.IsZero() && time.Since(h.renewedAt) > h.ttl
+				h.renewedAt = time.Now()
+			})
 			time.Sleep(interval)
 		case errors.Is(err, errLeaseExpired):
 			return err
@@ -144,6 +149,8 @@ func (h *holder) count(counted *figures) {
 			counted.LostLeases++
 		case h.wasClose:
 			counted.CloseCalls++
+		case h.wasUnconfirmed:
+			counted.UnconfirmedLeases++
 		}
 	})
 }

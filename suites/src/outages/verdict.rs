@@ -4,7 +4,7 @@
 
 use super::scenario::{
     Activity, Client, Cut, LARGE_INTERVAL_MS, LARGE_SENDERS, REQUEST_INTERVAL_MS, RETRY_TIMEOUT_MS,
-    Round, Route, Scenario, Security, Setting, Step,
+    Role, Round, Route, Scenario, Security, Setting, Step,
 };
 use anyhow::{Context, Result};
 use serde_json::Value;
@@ -114,6 +114,18 @@ fn reconnections(client: &Client, round: &Round, setting: &Setting) -> u64 {
     moves + affected * round.network_fault_ms() / HANDSHAKE_DELAY_MS
 }
 
+/// Returns how many of a client's leases have survived on etcd only by luck.
+fn kept_by_luck(on_etcd: &Value, round: &Round) -> Result<u64> {
+    let close_calls = figure(on_etcd, "close calls")?;
+
+    // If no packet reaches a follower, each of its idle connections can still deliver one renewal.
+    let deafens = |step: &Step| matches!(step, Step::Cut(Cut::To(role)) if *role != Role::LEADER);
+    match round.steps.iter().any(deafens) {
+        true => Ok(close_calls + figure(on_etcd, "unconfirmed leases")?),
+        false => Ok(close_calls),
+    }
+}
+
 /// Returns the highest figure on Quorate that is not worse than the client's figures on etcd.
 fn limit(
     measure: Measure,
@@ -140,7 +152,7 @@ fn limit(
         // If etcd misses events too, their number depends on when its watch was replaced.
         Measure::MissedEvents if theirs > 0 => theirs / SHARE + copies * by_chance,
         Measure::MissedEvents => 0,
-        Measure::LostLeases | Measure::LostLocks => figure(on_etcd, "close calls")?,
+        Measure::LostLeases | Measure::LostLocks => kept_by_luck(on_etcd, round)?,
         Measure::FailedRequests if client.activity == Activity::Nothing => 0,
         // A fault that fails few requests on etcd has not reached all copies.
         Measure::FailedRequests => theirs / SHARE + theirs.clamp(by_chance, copies * by_chance),
@@ -218,7 +230,7 @@ impl fmt::Display for Harm {
 
 #[cfg(test)]
 mod tests {
-    use super::super::scenario::{Library, Load, Role};
+    use super::super::scenario::{Library, Load};
     use super::super::seed;
     use super::*;
     use serde_json::json;
@@ -342,6 +354,23 @@ mod tests {
         let on_etcd = [("close calls", 1)];
         assert_eq!(harms(BALANCED, &[("lost leases", 1)], &on_etcd), []);
         assert_eq!(harms(BALANCED, &[("lost leases", 2)], &on_etcd).len(), 1);
+    }
+
+    #[test]
+    fn lease_without_a_confirmed_renewal_may_be_lost_only_if_a_follower_gets_no_packets() {
+        let on_etcd = json!({"close calls": 0, "unconfirmed leases": 1});
+        let mut round = scenario(ON_LEADER).rounds.remove(0);
+
+        for (cut, expected) in [
+            (Cut::To(Role::FOLLOWER), 1),
+            (Cut::To(Role::LEADER), 0),
+            (Cut::From(Role::FOLLOWER), 0),
+            (Cut::Member(Role::FOLLOWER), 0),
+            (Cut::All, 0),
+        ] {
+            round.steps = vec![Step::Fault, Step::Cut(cut)];
+            assert_eq!(kept_by_luck(&on_etcd, &round).unwrap(), expected, "{cut:?}");
+        }
     }
 
     #[test]
