@@ -3,8 +3,8 @@
 //! `docs/internals/benchmarking.md` gives the reasons for the margins.
 
 use super::scenario::{
-    Activity, Client, Cut, LARGE_INTERVAL_MS, LARGE_SENDERS, REQUEST_INTERVAL_MS, RETRY_TIMEOUT_MS,
-    Role, Round, Route, Scenario, Security, Setting, Step,
+    Activity, Client, Cut, LARGE_INTERVAL_MS, LARGE_SENDERS, Library, REQUEST_INTERVAL_MS,
+    RETRY_TIMEOUT_MS, Role, Round, Route, Scenario, Security, Setting, Step,
 };
 use anyhow::{Context, Result};
 use serde_json::Value;
@@ -91,13 +91,22 @@ pub struct Harm {
     pub errors: Vec<String>,
 }
 
+/// Returns whether a replay logs in for its second watch during the fault. That needs a quorum, and
+/// so makes the client move again. Only the Go client logs in for each stream.
+fn logs_in_during_fault(client: &Client, round: &Round, setting: &Setting) -> bool {
+    let mut early_steps = round.steps.iter().take_while(|step| **step != Step::Fault);
+    let has_replayed = early_steps.any(|step| *step == Step::AwaitImport);
+
+    let logs_in = client.library == Library::Go && setting.security == Security::Password;
+    client.activity == Activity::Replay && logs_in && !has_replayed
+}
+
 /// Returns how often a client may reconnect, because members steer it to the others.
 fn reconnections(client: &Client, round: &Round, setting: &Setting) -> u64 {
     let members = setting.members;
     let connections = client.connections(members) as u64;
-    // The login for a replay's second watch needs a quorum, and so makes the client move again.
-    let logs_in = client.activity == Activity::Replay && setting.security == Security::Password;
-    let causes = (round.faults() + usize::from(logs_in)) as u64;
+    let causes =
+        (round.faults() + usize::from(logs_in_during_fault(client, round, setting))) as u64;
     let moves = causes * connections * RECONNECTIONS_PER_FAULT;
 
     // A balancer's clients stay on a member that is cut off, and move only if it falls behind.
@@ -114,13 +123,18 @@ fn reconnections(client: &Client, round: &Round, setting: &Setting) -> u64 {
     moves + affected * round.network_fault_ms() / HANDSHAKE_DELAY_MS
 }
 
-/// Returns how many of a client's leases have survived on etcd only by luck.
-fn kept_by_luck(on_etcd: &Value, round: &Round) -> Result<u64> {
+/// Returns how many leases a client may lose that it has kept on etcd.
+fn lease_margin(on_etcd: &Value, client: &Client, round: &Round) -> Result<u64> {
     let close_calls = figure(on_etcd, "close calls")?;
 
-    // If no packet reaches a follower, each of its idle connections can still deliver one renewal.
-    let deafens = |step: &Step| matches!(step, Step::Cut(Cut::To(role)) if *role != Role::LEADER);
-    match round.steps.iter().any(deafens) {
+    // No renewal is confirmed if the client's only member is a follower that receives no packets.
+    let is_trapped = match client.route {
+        Route::Member(role) | Route::Proxy(role) => {
+            role != Role::LEADER && round.steps.contains(&Step::Cut(Cut::To(role)))
+        }
+        Route::AllMembers | Route::Balancer | Route::Http2(..) => false,
+    };
+    match is_trapped {
         true => Ok(close_calls + figure(on_etcd, "unconfirmed leases")?),
         false => Ok(close_calls),
     }
@@ -152,7 +166,7 @@ fn limit(
         // If etcd misses events too, their number depends on when its watch was replaced.
         Measure::MissedEvents if theirs > 0 => theirs / SHARE + copies * by_chance,
         Measure::MissedEvents => 0,
-        Measure::LostLeases | Measure::LostLocks => kept_by_luck(on_etcd, round)?,
+        Measure::LostLeases | Measure::LostLocks => lease_margin(on_etcd, client, round)?,
         Measure::FailedRequests if client.activity == Activity::Nothing => 0,
         // A fault that fails few requests on etcd has not reached all copies.
         Measure::FailedRequests => theirs / SHARE + theirs.clamp(by_chance, copies * by_chance),
@@ -230,7 +244,7 @@ impl fmt::Display for Harm {
 
 #[cfg(test)]
 mod tests {
-    use super::super::scenario::{Library, Load};
+    use super::super::scenario::Load;
     use super::super::seed;
     use super::*;
     use serde_json::json;
@@ -319,18 +333,25 @@ mod tests {
     }
 
     #[test]
-    fn replay_may_move_once_more_only_if_it_logs_in() {
-        let replay = Client {
-            activity: Activity::Replay,
-            ..ON_LEADER
-        };
-        let limits = [Security::Anonymous, Security::Tls, Security::Password].map(|security| {
+    fn replay_may_move_once_more_only_if_it_logs_in_during_the_fault() {
+        let limit = |library, security, steps: &[Step]| {
+            let replay = Client {
+                activity: Activity::Replay,
+                library,
+                ..ON_LEADER
+            };
             let mut scenario = scenario(replay);
             scenario.setting.security = security;
+            scenario.rounds[0].steps = steps.to_vec();
             reconnections(&replay, &scenario.rounds[0], &scenario.setting)
-        });
+        };
+        let during = [Step::Fault, Step::AwaitImport];
+        let before = [Step::AwaitImport, Step::Fault];
 
-        assert_eq!(limits, [2, 2, 4]);
+        assert_eq!(limit(Library::Go, Security::Password, &during), 4);
+        assert_eq!(limit(Library::Go, Security::Password, &before), 2);
+        assert_eq!(limit(Library::Go, Security::Tls, &during), 2);
+        assert_eq!(limit(Library::Grpcio, Security::Password, &during), 2);
     }
 
     #[test]
@@ -357,19 +378,24 @@ mod tests {
     }
 
     #[test]
-    fn lease_without_a_confirmed_renewal_may_be_lost_only_if_a_follower_gets_no_packets() {
+    fn unconfirmed_lease_may_be_lost_only_on_a_follower_that_receives_no_packets() {
         let on_etcd = json!({"close calls": 0, "unconfirmed leases": 1});
         let mut round = scenario(ON_LEADER).rounds.remove(0);
+        let [leader, follower] = [Role::LEADER, Role::FOLLOWER];
 
-        for (cut, expected) in [
-            (Cut::To(Role::FOLLOWER), 1),
-            (Cut::To(Role::LEADER), 0),
-            (Cut::From(Role::FOLLOWER), 0),
-            (Cut::Member(Role::FOLLOWER), 0),
-            (Cut::All, 0),
+        for (route, cut, expected) in [
+            (Route::Member(follower), Cut::To(follower), 1),
+            (Route::Proxy(follower), Cut::To(follower), 1),
+            (Route::AllMembers, Cut::To(follower), 0),
+            (Route::Balancer, Cut::To(follower), 0),
+            (Route::Member(Role(2)), Cut::To(follower), 0),
+            (Route::Member(leader), Cut::To(leader), 0),
+            (Route::Member(follower), Cut::From(follower), 0),
+            (Route::Member(follower), Cut::Member(follower), 0),
         ] {
             round.steps = vec![Step::Fault, Step::Cut(cut)];
-            assert_eq!(kept_by_luck(&on_etcd, &round).unwrap(), expected, "{cut:?}");
+            let margin = lease_margin(&on_etcd, &Client { route, ..ON_LEADER }, &round);
+            assert_eq!(margin.unwrap(), expected, "{route:?} with {cut:?}");
         }
     }
 
