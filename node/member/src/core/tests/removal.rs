@@ -8,22 +8,28 @@ use crate::types::{AdminError, MembershipView, RequestError};
 use quorate_kv::Caller;
 use quorate_raft::{LogIndex, MemberId, Message};
 
+type Asking = (TestCore, Answer<Result<MembershipView, AdminError>>);
+
 const HEARTBEAT: Message = Message::Heartbeat {
     commit: LogIndex(1),
     round: 1,
 };
 
 /// Returns a follower that has asked its first peer, the leader of term 2, to remove the second.
-fn asking(expected: Option<u64>) -> (TestCore, Answer<Result<MembershipView, AdminError>>) {
+fn asking(expected: Option<u64>) -> Asking {
+    asking_for(|id| MemberChange::Remove { id, expected })
+}
+
+/// Like [`asking`], for any change to the second peer.
+fn asking_for(change: impl Fn(u64) -> MemberChange) -> Asking {
     let mut lone = TestCore::of(3, 1 << 20);
     let [leader, other] = [lone.peers[0], lone.peers[1]];
     lone.core.connected = [(leader, 0), (other, 0)].into();
     lone.hear_raft(leader, 2, HEARTBEAT);
 
-    let id = other.0;
     let request = MemberRequest {
         caller: Caller::UNKNOWN,
-        change: MemberChange::Remove { id, expected },
+        change: change(other.0),
     };
     let (reply, answer) = Reply::channel();
     lone.core
@@ -113,8 +119,14 @@ fn lost_removal_is_not_repeated_after_its_caller_has_left() {
 
 #[test]
 fn rejected_repetition_does_not_promise_that_nothing_has_changed() {
-    for why in [CallRefusal::ConfigChanged(2), CallRefusal::Pending] {
-        let (mut lone, mut answer) = asking(Some(1));
+    let expected = Some(1);
+    let promotion = || asking_for(|id| MemberChange::Promote { id, expected });
+
+    for ((mut lone, mut answer), why) in [
+        (asking(expected), CallRefusal::ConfigChanged(2)),
+        (asking(expected), CallRefusal::Pending),
+        (promotion(), CallRefusal::Pending),
+    ] {
         let new = lone.peers[1];
         commit_in_term_3(&mut lone, new);
         assert_eq!(asked(&mut lone), [new]);
