@@ -300,7 +300,7 @@ impl Owner {
                 DiskJob::ReleaseDamaged(up_to) => match self.wal.release_damaged(up_to) {
                     // The member asks again at its next tick.
                     Err(Error::NoSpace { .. }) => {}
-                    needed => self.request_seal(needed?.unwrap_or_default()),
+                    needed => needed?.into_iter().for_each(|it| self.request_seal(it)),
                 },
                 DiskJob::Scrub(identity) => {
                     self.wal.scrub_vote()?;
@@ -347,8 +347,9 @@ impl Owner {
         Ok(())
     }
 
+    /// Replaces the earlier request, whose index may have been truncated since then.
     fn request_seal(&self, index: LogIndex) {
-        self.seal_through.fetch_max(index.0, Ordering::Relaxed);
+        self.seal_through.store(index.0, Ordering::Relaxed);
     }
 
     fn flush(&mut self, batch: &mut Vec<Persist>) -> Result<(), Error> {
