@@ -48,6 +48,9 @@ pub struct Scrub {
     due: Duration,
     /// Whether any damage was known during the current or the last pass.
     saw_damage: bool,
+    /// Whether damage was known when that pass began. If not, it may have read a file before the
+    /// fault.
+    began_damaged: bool,
 }
 
 impl Scrub {
@@ -70,6 +73,7 @@ impl Scrub {
             stage: Stage::Warming,
             due: Duration::ZERO,
             saw_damage: false,
+            began_damaged: false,
         }
     }
 
@@ -88,7 +92,7 @@ impl Scrub {
             Stage::Warming => {
                 let warmed = (!is_damaged).then(|| self.warmer.step(STEP_BYTES.into()));
                 let Some(bytes) = warmed.flatten() else {
-                    self.stage = Stage::History;
+                    self.begin_pass(is_damaged);
                     return Duration::ZERO;
                 };
 
@@ -97,11 +101,11 @@ impl Scrub {
             }
             // New damage starts a pass, and so does the end of a repair.
             Stage::Resting { until } => {
-                if now < until && is_damaged == self.saw_damage && !self.history.take_suspicion() {
+                let is_unchanged = [self.began_damaged, self.saw_damage] == [is_damaged; 2];
+                if now < until && is_unchanged && !self.history.take_suspicion() {
                     return IDLE;
                 }
-                self.stage = Stage::History;
-                self.saw_damage = false;
+                self.begin_pass(is_damaged);
             }
             Stage::History => match self.history.step(STEP_BYTES.into()) {
                 Ok(Scrubbed::Read(bytes)) => {
@@ -129,6 +133,12 @@ impl Scrub {
         } else {
             REST
         }
+    }
+
+    const fn begin_pass(&mut self, is_damaged: bool) {
+        self.stage = Stage::History;
+        self.saw_damage = false;
+        self.began_damaged = is_damaged;
     }
 
     fn finish(&self, saw_damage: bool) {
