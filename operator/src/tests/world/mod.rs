@@ -529,10 +529,7 @@ impl World {
         };
         let state = match volume.joined {
             None => NodeState::Unjoined,
-            Some((cluster_uuid, member)) if removed(&member) => NodeState::Removed {
-                cluster_uuid,
-                member,
-            },
+            // A fenced node talks to no peer, so it never learns that a recovery has removed it.
             Some((cluster_uuid, member)) if life.is_some_and(|life| life.epoch > volume.epoch) => {
                 NodeState::Refusing {
                     cluster_uuid: Some(cluster_uuid),
@@ -541,6 +538,10 @@ impl World {
                     message: "its epoch has ended".to_owned(),
                 }
             }
+            Some((cluster_uuid, member)) if removed(&member) => NodeState::Removed {
+                cluster_uuid,
+                member,
+            },
             Some((cluster_uuid, member)) if self.stale_member == Some(member) => {
                 NodeState::Refusing {
                     cluster_uuid: Some(cluster_uuid),

@@ -95,6 +95,7 @@ impl Kubernetes {
             }
             drop(store);
             self.check_voters();
+            user::delete_stale_volumes(self);
             sleep_ms(2 * POLL_MS);
         }
     }

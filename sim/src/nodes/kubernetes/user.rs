@@ -1,7 +1,8 @@
 //! A simulated `kubectl` user.
 //!
-//! The user changes the spec and interferes with objects. It also handles the two situations that
-//! the operator leaves to an administrator: a member that cannot start, and quorum loss.
+//! The user changes the spec and interferes with objects. It also handles the situations that the
+//! operator leaves to an administrator: a member that cannot start, quorum loss, and a volume from
+//! before the recovery that has no annotations.
 
 use super::{CLAIMS, Kubernetes, claim, pod};
 use crate::nodes::machine::Machine;
@@ -151,6 +152,30 @@ fn replace_refused(kubernetes: &Kubernetes, tape: &mut Tape) {
             if refuses && is_lost && asked.replace(member.id) != Some(member.id) {
                 kubernetes.replace(member.id, machine.number, tape.chance(500));
             }
+        }
+    }
+}
+
+/// Deletes the PVC of a fenced node, if the operator asks for that. A late `Join` can have reached
+/// a PVC that was recreated in the disaster.
+pub fn delete_stale_volumes(kubernetes: &Kubernetes) {
+    let world = &kubernetes.world;
+    if !world.options.disaster {
+        return;
+    }
+
+    let conditions = kubernetes.field("kvclusters", CLUSTER, "/status/conditions");
+    let mut conditions = conditions.as_array().into_iter().flatten();
+    if !conditions.any(|condition| condition["reason"] == "StaleVolume") {
+        return;
+    }
+
+    for machine in &world.machines {
+        let fenced = machine.status().filter(|it| it.phase == Phase::Fenced);
+        let is_stale = fenced.is_some_and(|it| world.expendable.lock().contains(&it.member_id));
+        if is_stale && kubernetes.is_live(CLAIMS, &claim(machine.number)) {
+            kubernetes.delete(CLAIMS, &claim(machine.number));
+            kubernetes.delete("pods", &pod(machine.number));
         }
     }
 }
