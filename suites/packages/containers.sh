@@ -8,6 +8,9 @@
 use_private_storage
 mount -t tmpfs none /run
 ip link set lo up
+# Without udev, Podman's bridge can take the MAC address of each container that joins it. Unless the
+# kernel announces that, an earlier container cannot reach the DNS server for about 40 seconds.
+echo 1 >/proc/sys/net/ipv4/conf/default/arp_notify
 # crun rejects a machine that has both versions of control groups. Podman must not create any.
 mount -t cgroup2 none /sys/fs/cgroup
 mount -o remount,bind,ro /sys/fs/cgroup
