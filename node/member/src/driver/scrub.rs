@@ -99,7 +99,7 @@ impl Scrub {
                 let took = Duration::from_nanos(self.shared.clock.monotonic_ns()) - now;
                 return self.shared.rest_after(took, bytes);
             }
-            // New damage starts a pass, and so does the end of a repair.
+            // The first damage starts a pass, and so does the end of the last repair.
             Stage::Resting { until } => {
                 let is_unchanged = [self.began_damaged, self.saw_damage] == [is_damaged; 2];
                 if now < until && is_unchanged && !self.history.take_suspicion() {
