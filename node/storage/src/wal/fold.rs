@@ -56,6 +56,13 @@ impl SegmentState {
             base_was_cut: false,
         }
     }
+
+    /// Records that a snapshot has replaced the log. The segment then holds no needed entry, and
+    /// the log cannot start at it.
+    pub(crate) const fn supersede(&mut self) {
+        self.highest = LogIndex(0);
+        self.base_was_cut = true;
+    }
 }
 
 #[derive(Debug, Default)]
@@ -179,9 +186,8 @@ impl Replay {
                     self.log.salvaged.clear();
                 }
 
-                for segment in &mut self.log.segments {
-                    segment.highest = LogIndex(0);
-                }
+                let older = self.log.segments.iter_mut().rev().skip(1);
+                older.for_each(SegmentState::supersede);
             }
             Start::Resume => self.resume(header),
             Start::Continues if is_first => self.log.base = Some(header.base.clone()),

@@ -297,9 +297,8 @@ impl Wal {
 
             // The snapshot replaces all older entries, so they no longer keep any segment.
             wal.shape = LogShape::new(meta.clone());
-            for segment in &mut wal.segments {
-                segment.highest = LogIndex(0);
-            }
+            let older = wal.segments.iter_mut().rev().skip(1);
+            older.for_each(SegmentState::supersede);
             wal.files.forget(LogIndex(u64::MAX))
         })
     }

@@ -190,6 +190,33 @@ fn n8_scrub_finds_damage_and_its_segment_goes_once_the_state_covers_it() {
 }
 
 #[test]
+fn damaged_segment_goes_after_a_snapshot_that_shortens_the_log() {
+    for has_restarted in [false, true] {
+        let (disk, mut wal) = truncated();
+        let bytes = options(1).segment_bytes as usize - 8000;
+        wal.append(&[persist(4, entries(2, 5..=6, bytes))]).unwrap();
+        let snapshot = SnapshotMeta {
+            last: id(4, 3),
+            ..SnapshotMeta::default()
+        };
+        wal.save_base(&snapshot).unwrap();
+        if has_restarted {
+            (wal, _) = Wal::open(disk.door(), "wal", options(2)).unwrap();
+        }
+
+        disk.flip(FIRST, 4096 + 20, 0);
+        let mut scrubber = wal.scrubber();
+        scrubber.step(u32::MAX);
+        assert!(scrubber.damage().is_some());
+
+        assert_eq!(wal.release_damaged(LogIndex(3)).unwrap(), None);
+        assert_eq!(scrubber.damage(), None);
+        let (_, recovered) = Wal::open(disk.door(), "wal", options(3)).unwrap();
+        assert_eq!(recovered.base, Some(snapshot));
+    }
+}
+
+#[test]
 fn search_finds_payloads_after_damage_and_in_released_segments() {
     let (disk, mut wal) = truncated();
     let count = || super::payloads(&*disk.door(), "wal", options(1).log_id).count();
