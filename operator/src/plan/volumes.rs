@@ -1,9 +1,10 @@
 //! Provides a volume for a new member, at a pod ordinal that may still have an old one.
 //!
 //! The volume of a current member is deleted only if that member has another at its own ordinal.
-//! One without ownership annotations is deleted only if the recorded operation names it. Otherwise
-//! it is adopted if its node reports that it is empty, and left to the user if not. Assumes that
-//! the membership is known.
+//! One without ownership annotations is deleted if the recorded operation names it. Otherwise its
+//! node's report decides. An empty volume is adopted, one of a removed member follows
+//! `spec.storage.whenScaled`, and any other is left to the user. Assumes that the membership is
+//! known.
 
 use super::objects::raise_to;
 use super::{Decision, Facts, Reason, Step, note};
@@ -127,18 +128,24 @@ fn displace(
         ));
     }
 
-    // A retained volume is reused, unless it is from another ordinal or is the one being replaced.
-    let is_kept = facts.desired.when_scaled == VolumePolicy::Retain
-        && stamp.slot == slot
-        && condemned != Some(&uid);
-    if is_kept {
-        return Decision::Act(Step::EnsureVolume {
-            stamp: wanted,
-            adopt: Some(uid),
-        });
+    // No policy keeps a volume that is from another ordinal, or the one that is being replaced.
+    if stamp.slot != slot || condemned == Some(&uid) {
+        return Decision::Act(Step::DeleteVolume { slot, uid });
     }
 
-    Decision::Act(Step::DeleteVolume { slot, uid })
+    reuse_or_delete(facts, wanted, uid)
+}
+
+/// Applies `spec.storage.whenScaled` to a removed member's volume at the new member's ordinal.
+fn reuse_or_delete(facts: &Facts, wanted: Stamp, uid: VolumeUid) -> Decision {
+    let slot = wanted.slot;
+    Decision::Act(match facts.desired.when_scaled {
+        VolumePolicy::Retain => Step::EnsureVolume {
+            stamp: wanted,
+            adopt: Some(uid),
+        },
+        VolumePolicy::Delete => Step::DeleteVolume { slot, uid },
+    })
 }
 
 /// Deletes, adopts or reports a volume without ownership annotations at the new member's ordinal.
@@ -177,7 +184,7 @@ fn claim_unstamped(
                 member,
             },
         ) if *cluster_uuid == wanted.cluster_uuid && facts.member(*member).is_none() => {
-            return Decision::Act(Step::DeleteVolume { slot, uid });
+            return reuse_or_delete(facts, wanted, uid);
         }
         // Only a node can report whether the volume is empty, so start one.
         _ => {

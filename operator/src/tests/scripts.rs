@@ -305,6 +305,7 @@ impl Script {
             "paused" => desired.paused = value == "yes",
             "hibernate" => desired.hibernate = value == "yes",
             "node-gone" => desired.repair.node_gone = RepairPolicy::Replace,
+            "retain" if value == "no" => desired.when_scaled = VolumePolicy::Delete,
             "retain" => desired.when_scaled = VolumePolicy::Retain,
             "remove" => desired.when_deleted = VolumePolicy::Delete,
             "delete" => self.0.deleting = value == "yes",
