@@ -189,8 +189,12 @@ impl Replay {
                 let older = self.log.segments.iter_mut().rev().skip(1);
                 older.for_each(SegmentState::supersede);
             }
+            // A lost segment has a placeholder, so all segments before the first were released.
+            // Nothing is released during a repair, so a repair that began here has finished.
+            Start::Continues | Start::Resume if is_first => {
+                self.log.base = Some(header.base.clone());
+            }
             Start::Resume => self.resume(header),
-            Start::Continues if is_first => self.log.base = Some(header.base.clone()),
             Start::Continues => {
                 // A header that names another last entry reveals that records are lost.
                 let continues_log = header.base.last == self.log.last();

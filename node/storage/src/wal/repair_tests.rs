@@ -170,6 +170,37 @@ fn missing_segment_of_a_finished_repair_makes_the_end_unknown() {
 }
 
 #[test]
+fn repaired_log_is_intact_after_the_release_of_its_damaged_segment() {
+    let (disk, _) = truncated();
+    disk.flip(FIRST, 4096 + 900, 0);
+    let (mut wal, recovered) = Wal::open(disk.door(), "wal", options(2)).unwrap();
+    let last_intact = recovered.entries.last().unwrap().id;
+    let fetched = entries(4, last_intact.index.0 + 1..=7, 100);
+    wal.append(&[persist(4, fetched.clone())]).unwrap();
+    wal.repaired().unwrap();
+
+    wal.release(LogIndex(7)).unwrap();
+    wal.sync().unwrap();
+    assert!(!disk.files().contains(&FIRST.to_owned()));
+
+    let (_, recovered) = Wal::open(disk.fork(1).door(), "wal", options(3)).unwrap();
+    assert_eq!(recovered.verdict, Verdict::CleanEnd);
+    assert_eq!(recovered.base.unwrap().last, last_intact);
+    assert_eq!(recovered.entries, fetched);
+}
+
+#[test]
+fn lost_segment_before_an_unfinished_repair_keeps_the_log_in_doubt() {
+    let (disk, _) = truncated();
+    disk.flip(FIRST, 4096 + 900, 0);
+    Wal::open(disk.door(), "wal", options(2)).unwrap();
+
+    disk.remove_file(FIRST);
+
+    assert_eq!(remains(&disk, 3).end, None);
+}
+
+#[test]
 fn n8_scrub_finds_damage_and_its_segment_goes_once_the_state_covers_it() {
     let (disk, mut wal) = truncated();
     let mut scrubber = wal.scrubber();
