@@ -4,7 +4,7 @@
 //! a oneshot channel. The handle does not depend on the member's role, or on disks or sockets.
 
 use crate::cluster_clock::Reading;
-use crate::core::input::{AdminCall, AdminReply, Input};
+use crate::core::input::{AdminCall, AdminReply, Input, Proposer};
 use crate::driver::event::Event;
 use crate::driver::inbox::{INBOX_REQUESTS_MAX, Refused, Urgency};
 use crate::driver::shared::{Reporter, Shared};
@@ -104,6 +104,7 @@ impl Handle {
         let input = Input::Propose {
             counter,
             command,
+            proposer: Proposer::AnyLeader,
             reply: reply.holding(reservation),
         };
         self.request(input, Urgency::Now)?;
@@ -236,7 +237,16 @@ impl Handle {
     pub async fn set_backup_record(&self, record: String) -> Result<(), RequestError> {
         let request = self.next_request();
         let command = Command::new(request, kv::Op::BackupRecord(record)).encode();
-        self.submit(request.counter, command, None).await.map(drop)
+
+        let (reply, answer) = Reply::channel();
+        let input = Input::Propose {
+            counter: request.counter,
+            command,
+            proposer: Proposer::ThisLeader,
+            reply,
+        };
+        self.request(input, Urgency::Now)?;
+        answer.await.unwrap_or(Err(RequestError::Stopped)).map(drop)
     }
 
     /// Sets the function whose result this member sends to its peers with each ping.

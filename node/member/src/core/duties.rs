@@ -5,6 +5,7 @@
 //! every tick and never read a clock.
 
 use crate::core::calls::{Origin, Requested};
+use crate::core::input::Proposer;
 use crate::core::proposals::Waiter;
 use crate::core::{Core, PROMOTE_LAG_MAX};
 use crate::peer::{MemberChange, MemberRequest};
@@ -178,8 +179,13 @@ impl Core {
     pub(super) fn propose_unawaited(&mut self, caller: &Caller, op: Op) -> u64 {
         let counter = self.own.next_counter();
         let command = self.own_command(counter, caller, op);
-        self.proposals
-            .add(counter, command, Waiter::Nobody, self.time.ms());
+        self.proposals.add(
+            counter,
+            command,
+            Proposer::AnyLeader,
+            Waiter::Nobody,
+            self.time.ms(),
+        );
         counter
     }
 

@@ -17,11 +17,21 @@ pub type ReadReply = Reply<Result<(), RequestError>>;
 pub type LeaseReply = Reply<Option<u64>>;
 pub type AdminReply<T> = Reply<Result<T, AdminError>>;
 
+/// Which leader may append a proposal to the log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Proposer {
+    AnyLeader,
+    /// Only this member, and only once. Otherwise the command could replace what another leader has
+    /// recorded in the meantime.
+    ThisLeader,
+}
+
 pub enum Input {
     Propose {
         /// The sequence number that this node has put in the command's request ID.
         counter: u64,
         command: Arc<[u8]>,
+        proposer: Proposer,
         reply: ProposeReply,
     },
     /// A client of this node requests a read barrier for a linearizable read.

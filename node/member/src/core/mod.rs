@@ -333,6 +333,7 @@ impl Core {
             Input::Propose {
                 counter,
                 command,
+                proposer,
                 reply,
             } => match self.check_serves(self.is_overloaded()) {
                 // Once committed, such a command would block all later ones.
@@ -341,7 +342,8 @@ impl Core {
                 }
                 Ok(()) => {
                     let waiter = Waiter::Client(reply);
-                    self.proposals.add(counter, command, waiter, self.time.ms());
+                    self.proposals
+                        .add(counter, command, proposer, waiter, self.time.ms());
                 }
                 Err(error) => reply.send(Err(error)),
             },

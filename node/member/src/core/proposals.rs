@@ -9,11 +9,11 @@
 //! An unsent proposal is dropped once its caller has left, because it could overwrite what that
 //! caller has written since.
 
-use crate::core::input::ProposeReply;
+use crate::core::input::{ProposeReply, Proposer};
 use crate::peer::Ticket;
 use crate::types::RequestError;
+use quorate_kv::Applied;
 use quorate_kv::command::stamp;
-use quorate_kv::{Applied, Command, Op};
 use quorate_raft::{MemberId, Term, mark};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -28,6 +28,7 @@ pub enum Waiter {
 
 struct Proposal {
     command: Arc<[u8]>,
+    proposer: Proposer,
     waiter: Waiter,
     since_ms: u64,
     /// The term in which the proposal was sent, or `None` while it is unsent.
@@ -61,12 +62,20 @@ impl Proposals {
         !self.unsent.is_empty()
     }
 
-    pub fn add(&mut self, counter: u64, command: Arc<[u8]>, waiter: Waiter, now_ms: u64) {
+    pub fn add(
+        &mut self,
+        counter: u64,
+        command: Arc<[u8]>,
+        proposer: Proposer,
+        waiter: Waiter,
+        now_ms: u64,
+    ) {
         self.unsent.insert(counter);
         self.all.insert(
             counter,
             Proposal {
                 command,
+                proposer,
                 waiter,
                 since_ms: now_ms,
                 sent: None,
@@ -76,18 +85,24 @@ impl Proposals {
 
     /// Returns the first unsent commands, up to `bytes_max` but at least one if any is wanted. They
     /// stay unsent until [`Proposals::mark_sent`]. Those whose callers have left are dropped. A
-    /// leader passes `proposed_ms`, in ms since 1970, which is written into each command.
+    /// leader passes `proposed_ms`, in ms since 1970, which is written into each command. A follower
+    /// passes `None`, which also drops those that it must not forward.
     pub fn unsent(&mut self, bytes_max: usize, proposed_ms: Option<u64>) -> Vec<(u64, Arc<[u8]>)> {
         let mut bytes = 0;
         let mut batch = Vec::new();
-        let mut abandoned = Vec::new();
+        let mut dropped = Vec::new();
 
         for counter in &self.unsent {
             let Some(proposal) = self.all.get_mut(counter) else {
                 continue;
             };
             if proposal.is_abandoned() {
-                abandoned.push(*counter);
+                mark!("proposal: dropped after its caller has left");
+                dropped.push(*counter);
+                continue;
+            }
+            if proposal.proposer == Proposer::ThisLeader && proposed_ms.is_none() {
+                dropped.push(*counter);
                 continue;
             }
 
@@ -102,8 +117,7 @@ impl Proposals {
             batch.push((*counter, Arc::clone(&proposal.command)));
         }
 
-        for counter in abandoned {
-            mark!("proposal: dropped after its caller has left");
+        for counter in dropped {
             self.answer(counter, Err(RequestError::NoLeader));
         }
         batch
@@ -129,15 +143,13 @@ impl Proposals {
         }
     }
 
-    /// Queues a lost proposal again. A backup record fails instead, because it would replace
-    /// whatever another leader has recorded in the meantime.
+    /// Queues a lost proposal again, or fails it if it was meant only for this leader.
     fn repeat(&mut self, counter: u64) {
         let Some(proposal) = self.all.get_mut(&counter) else {
             return;
         };
 
-        let op = Command::decode_shared(&proposal.command).map(|command| command.op);
-        if matches!(op, Ok(Op::BackupRecord(_))) {
+        if proposal.proposer == Proposer::ThisLeader {
             return self.answer(counter, Err(RequestError::LeaderChanged));
         }
 
@@ -297,7 +309,13 @@ mod tests {
     ) -> Answer<Result<Applied, RequestError>> {
         let (reply, answer) = Reply::channel();
         let command = Arc::from(vec![0; 10]);
-        proposals.add(counter, command, Waiter::Client(reply), now_ms);
+        proposals.add(
+            counter,
+            command,
+            Proposer::AnyLeader,
+            Waiter::Client(reply),
+            now_ms,
+        );
         answer
     }
 
@@ -313,12 +331,13 @@ mod tests {
     fn backup_record_of_an_older_term_fails_instead_of_being_repeated() {
         let mut proposals = Proposals::default();
         let (reply, mut answer) = Reply::channel();
-        let request = quorate_kv::RequestId {
-            member: 1,
-            counter: 1,
-        };
-        let command = Command::new(request, Op::BackupRecord("timeline".to_owned()));
-        proposals.add(1, command.encode(), Waiter::Client(reply), 0);
+        proposals.add(
+            1,
+            Arc::from([0; 10]),
+            Proposer::ThisLeader,
+            Waiter::Client(reply),
+            0,
+        );
         proposals.mark_sent([1].into_iter(), Term(3));
         proposals.term_applied(Term(4));
         assert!(counters(&mut proposals).is_empty());

@@ -2,7 +2,7 @@
 
 use crate::RequestError;
 use crate::config::InitialMember;
-use crate::core::input::Input;
+use crate::core::input::{Input, Proposer};
 use crate::core::{Core, CoreConfig};
 use crate::lifecycle::genesis;
 use crate::peer::PeerMessage;
@@ -158,6 +158,7 @@ impl TestCore {
         self.core.input(Input::Propose {
             counter: self.counter,
             command: put(BOOT_NONCE, self.counter, value),
+            proposer: Proposer::AnyLeader,
             reply,
         });
         answer

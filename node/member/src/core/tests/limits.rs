@@ -2,7 +2,7 @@
 
 use super::fixture::{TestCore, entry, put};
 use crate::config::{URL_BYTES_MAX, URLS_MAX};
-use crate::core::input::{AdminCall, AdminReply, Input};
+use crate::core::input::{AdminCall, AdminReply, Input, Proposer};
 use crate::peer::{CallRefusal, ForwardRefusal, MemberChange, MemberRequest, PeerMessage, Ticket};
 use crate::reply::Reply;
 use crate::{AdminError, MembershipView, RequestError};
@@ -245,6 +245,37 @@ fn rejected_forwarded_command_is_reported_to_its_sender() {
             Some((MemberId(7), why, vec![Ticket(3), Ticket(4)]))
         );
     }
+}
+
+#[test]
+fn follower_fails_a_backup_record_instead_of_forwarding_it() {
+    let mut lone = TestCore::of(3, 1 << 20);
+    let leader = lone.peers[0];
+    append(&mut lone, leader, 1, Vec::new(), 1);
+    lone.core.connected.insert(leader, 0);
+    lone.turn();
+    lone.take_sent();
+
+    let request = RequestId {
+        member: 1,
+        counter: 1,
+    };
+    let (reply, mut answer) = Reply::channel();
+    lone.core.input(Input::Propose {
+        counter: 1,
+        command: Command::new(request, Op::BackupRecord("timeline".to_owned())).encode(),
+        proposer: Proposer::ThisLeader,
+        reply,
+    });
+    lone.turn();
+
+    let sent = lone.take_sent();
+    assert!(
+        !sent
+            .iter()
+            .any(|(_, it)| matches!(it, PeerMessage::Forward { .. }))
+    );
+    assert!(matches!(answer.try_recv(), Ok(Err(RequestError::NoLeader))));
 }
 
 #[test]
