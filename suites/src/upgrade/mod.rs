@@ -56,6 +56,10 @@ pub fn run(release: Release) -> Result<()> {
     let load = Load::new([0, 1, 2].map(|slot| cluster.endpoint(slot)));
     let mut has_risen = false;
     let rolled = load.during(|| {
+        // Up to 0.3.0, a leader can log an error if it is stopped while it starts the backup.
+        url.iter()
+            .try_for_each(|url| check_backup(&cluster, url, [&old, &new.program]))?;
+
         for (program, what) in [(&new.program, "upgraded"), (&old, "rolled back")] {
             for slot in 0..3 {
                 // Force a snapshot only for m0, whose leader is certain to run the other version.
