@@ -5,6 +5,7 @@
 
 use crate::core::Core;
 use crate::core::calls::{Draining, Step};
+use crate::core::input::Proposer;
 use crate::core::serving::departure_ms;
 use crate::peer::{CallRefusal, MemberChange, MemberRequest, Protocol};
 use quorate_base::codec::MEMBERSHIP_IDS_MAX;
@@ -81,9 +82,8 @@ impl Core {
                     peer_urls: peer_urls.clone(),
                 };
                 self.check_members(&op)?;
-                Ok(Some(Step::Command(
-                    self.propose_unawaited(caller, Op::Member(op)),
-                )))
+                let counter = self.propose_unawaited(caller, Op::Member(op), Proposer::ThisLeader);
+                Ok(Some(Step::Command(counter)))
             }
         }
     }

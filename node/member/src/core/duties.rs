@@ -172,20 +172,16 @@ impl Core {
             name: name.clone(),
             client_urls: urls.clone(),
         };
-        self.own.publishing = Some(self.propose_unawaited(&Caller::NODE, Op::Member(op)));
+        let counter = self.propose_unawaited(&Caller::NODE, Op::Member(op), Proposer::AnyLeader);
+        self.own.publishing = Some(counter);
     }
 
     /// Proposes a command that no client waits for, and returns its counter.
-    pub(super) fn propose_unawaited(&mut self, caller: &Caller, op: Op) -> u64 {
+    pub(super) fn propose_unawaited(&mut self, caller: &Caller, op: Op, proposer: Proposer) -> u64 {
         let counter = self.own.next_counter();
         let command = self.own_command(counter, caller, op);
-        self.proposals.add(
-            counter,
-            command,
-            Proposer::AnyLeader,
-            Waiter::Nobody,
-            self.time.ms(),
-        );
+        self.proposals
+            .add(counter, command, proposer, Waiter::Nobody, self.time.ms());
         counter
     }
 

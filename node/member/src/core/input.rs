@@ -21,8 +21,8 @@ pub type AdminReply<T> = Reply<Result<T, AdminError>>;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Proposer {
     AnyLeader,
-    /// Only this member, and only once. Otherwise the command could replace what another leader has
-    /// recorded in the meantime.
+    /// Only this member, and only once. The command depends on what this leader has checked, so
+    /// other leaders reject it.
     ThisLeader,
 }
 

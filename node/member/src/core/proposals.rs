@@ -84,9 +84,10 @@ impl Proposals {
     }
 
     /// Returns the first unsent commands, up to `bytes_max` but at least one if any is wanted. They
-    /// stay unsent until [`Proposals::mark_sent`]. Those whose callers have left are dropped. A
-    /// leader passes `proposed_ms`, in ms since 1970, which is written into each command. A follower
-    /// passes `None`, which also drops those that it must not forward.
+    /// stay unsent until [`Proposals::mark_sent`]. Those whose callers have left are dropped.
+    ///
+    /// A leader passes `proposed_ms`, in ms since 1970, which is written into each command. A
+    /// follower passes `None`, which also drops those that it must not forward.
     pub fn unsent(&mut self, bytes_max: usize, proposed_ms: Option<u64>) -> Vec<(u64, Arc<[u8]>)> {
         let mut bytes = 0;
         let mut batch = Vec::new();

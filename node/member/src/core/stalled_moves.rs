@@ -5,6 +5,7 @@
 //! after its move has ended, and it would block the next move to this cluster.
 
 use crate::core::Core;
+use crate::core::input::Proposer;
 use quorate_kv::keyspace::{Keyspace, KeyspaceOp, MoveStep, Stage};
 use quorate_kv::{Caller, Op};
 use quorate_raft::mark;
@@ -64,7 +65,7 @@ impl Core {
                     move_id,
                     step: Arc::new(step),
                 };
-                self.propose_unawaited(&Caller::NODE, Op::Keyspace(op));
+                self.propose_unawaited(&Caller::NODE, Op::Keyspace(op), Proposer::AnyLeader);
                 due_ms = now_ms + RETRY_MS;
             }
 

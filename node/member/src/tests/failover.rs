@@ -95,3 +95,18 @@ fn a21_resets_of_one_link_do_not_depose_the_leader() {
     let campaigns = cluster.series(follower, "quorate_raft_campaigns_total");
     assert_eq!(campaigns, 0.0, "the leader accepts connections");
 }
+
+#[test]
+fn followers_cannot_replace_the_backup_record() {
+    let cluster = TestCluster::of_static(3);
+    cluster.await_leader();
+
+    let results = [0, 1, 2]
+        .map(|member| cluster.block_on(cluster.handle(member).set_backup_record("x".to_owned())));
+
+    // A leader that rejects a forwarded record causes another error.
+    assert!(
+        results.contains(&Err(crate::RequestError::NoLeader)),
+        "{results:?}"
+    );
+}

@@ -279,6 +279,42 @@ fn follower_fails_a_backup_record_instead_of_forwarding_it() {
 }
 
 #[test]
+fn replaced_leader_does_not_forward_a_member_update() {
+    let mut lone = TestCore::elected();
+    let successor = lone.peers[0];
+    lone.core.connected.insert(successor, 0);
+    let last = lone.core.raft.last();
+    let outcome = AppendOutcome::Matched { last: last.index };
+    lone.hear_raft(successor, 2, Message::AppendResponse { outcome });
+
+    // During a leadership transfer, the command is queued and stays unsent.
+    let to = Some(successor);
+    let (reply, _transferred) = Reply::channel();
+    lone.core
+        .input(Input::Admin(AdminCall::TransferLeader { to, reply }));
+    lone.turn();
+    let update = MemberChange::Update {
+        id: successor.0,
+        peer_urls: vec!["http://moved:2380".to_owned()],
+    };
+    let (reply, _answer) = Reply::channel();
+    lone.core.input(change(update, reply));
+    lone.turn();
+    assert!(lone.core.proposals.has_unsent());
+    lone.take_sent();
+
+    let append = Message::Append {
+        prev: last,
+        entries: Vec::new(),
+        commit: last.index,
+    };
+    lone.hear_raft(successor, 3, append);
+
+    let mut sent = lone.take_sent().into_iter();
+    assert!(!sent.any(|(_, it)| matches!(it, PeerMessage::Forward { .. })));
+}
+
+#[test]
 fn g16_membership_reply_is_accepted_only_from_the_member_that_was_asked() {
     let mut lone = TestCore::of(3, 1 << 20);
     let leader = lone.peers[0];
