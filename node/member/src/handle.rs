@@ -83,7 +83,8 @@ impl Handle {
             // The only other limits that a client can exceed are item count and nesting depth.
             _ => RequestError::TooManyOps,
         })?;
-        self.submit(request.counter, command, reservation).await
+        self.submit(request.counter, command, Proposer::AnyLeader, reservation)
+            .await
     }
 
     fn next_request(&self) -> RequestId {
@@ -98,13 +99,14 @@ impl Handle {
         &self,
         counter: u64,
         command: Arc<[u8]>,
+        proposer: Proposer,
         reservation: Option<Reservation>,
     ) -> Result<kv::Applied, RequestError> {
         let (reply, answer) = Reply::channel();
         let input = Input::Propose {
             counter,
             command,
-            proposer: Proposer::AnyLeader,
+            proposer,
             reply: reply.holding(reservation),
         };
         self.request(input, Urgency::Now)?;
@@ -237,16 +239,9 @@ impl Handle {
     pub async fn set_backup_record(&self, record: String) -> Result<(), RequestError> {
         let request = self.next_request();
         let command = Command::new(request, kv::Op::BackupRecord(record)).encode();
-
-        let (reply, answer) = Reply::channel();
-        let input = Input::Propose {
-            counter: request.counter,
-            command,
-            proposer: Proposer::ThisLeader,
-            reply,
-        };
-        self.request(input, Urgency::Now)?;
-        answer.await.unwrap_or(Err(RequestError::Stopped)).map(drop)
+        // A repeated record would replace whatever another leader has recorded in the meantime.
+        let applied = self.submit(request.counter, command, Proposer::ThisLeader, None);
+        applied.await.map(drop)
     }
 
     /// Sets the function whose result this member sends to its peers with each ping.

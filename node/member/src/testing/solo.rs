@@ -2,7 +2,7 @@
 //!
 //! It has a real inbox and state machine, and a status that the test can change.
 
-use crate::core::input::{AdminCall, Input};
+use crate::core::input::{AdminCall, Input, Proposer};
 use crate::driver::event::Event;
 use crate::driver::shared::Shared;
 use crate::driver::volume::Volume;
@@ -76,7 +76,10 @@ impl Solo {
             counter: 0,
         };
         let command = Command::new(request, Op::RaiseFeatureLevel(level)).encode();
-        let applied = self.handle.submit(request.counter, command, None).await;
+        let applied = self
+            .handle
+            .submit(request.counter, command, Proposer::AnyLeader, None)
+            .await;
         applied.expect("the member is running");
     }
 

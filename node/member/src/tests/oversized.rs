@@ -1,6 +1,7 @@
 //! Transactions with more items than a member decodes.
 
 use super::*;
+use crate::core::input::Proposer;
 use quorate_kv::command::TXN_ITEMS_MAX;
 use quorate_kv::{Command, RequestId, Txn, TxnOp};
 
@@ -52,7 +53,8 @@ fn committed_command_with_too_many_items_is_rejected_by_every_member() {
         counter: 1 << 20,
     };
     let command = Command::new(request, txn_of(TXN_ITEMS_MAX + 1)).encode();
-    let response = cluster.block_on(handle.submit(request.counter, command, None));
+    let response =
+        cluster.block_on(handle.submit(request.counter, command, Proposer::AnyLeader, None));
     assert_eq!(response.unwrap().result, Err(kv::Error::TooManyOps));
 
     for member in [leader, (leader + 2) % 3] {
