@@ -20,7 +20,7 @@ use crate::types::{
 use quorate_api::revisions::{Predecessor, first_revision};
 use quorate_kv::auth::Credentials;
 use quorate_kv::{self as kv, Caller, Command, Inadmissible, RequestId};
-use quorate_raft::MemberId;
+use quorate_raft::{MemberId, Term};
 use quorate_storage::revision_log::Hold;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -235,12 +235,13 @@ impl Handle {
         self.shared.backup_hold.as_ref()
     }
 
-    /// Replaces the backup record in the replicated state. Only the leader can do that.
-    pub async fn set_backup_record(&self, record: String) -> Result<(), RequestError> {
+    /// Replaces the backup record in the replicated state, if this member leads in `term`. Pass the
+    /// term from before the old record was read, so that no other leader can have changed it since.
+    pub async fn set_backup_record(&self, term: u64, record: String) -> Result<(), RequestError> {
         let request = self.next_request();
         let command = Command::new(request, kv::Op::BackupRecord(record)).encode();
-        // A repeated record would replace whatever another leader has recorded in the meantime.
-        let applied = self.submit(request.counter, command, Proposer::ThisLeader, None);
+        let proposer = Proposer::ThisLeader(Term(term));
+        let applied = self.submit(request.counter, command, proposer, None);
         applied.await.map(drop)
     }
 

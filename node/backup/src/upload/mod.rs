@@ -490,12 +490,16 @@ impl Shared {
         change: impl FnOnce(&mut Record),
     ) -> Result<Record, Error> {
         let changed = async {
+            // Read the term first. The barrier does not cover the changes of a later leader.
+            let term = self.handle.status().term;
             self.handle.read_barrier().await.ok()?;
+
             let mut record =
                 Some(self.record()).filter(|record| record.timeline == seen.timeline)?;
             change(&mut record);
-            let stored = self.handle.set_backup_record(record.to_string()).await;
-            stored.ok().map(|()| record)
+
+            let stored = self.handle.set_backup_record(term, record.to_string());
+            stored.await.ok().map(|()| record)
         };
 
         let result = wait_for(&mut pin!(changed), 2 * BARRIER_TIMEOUT);

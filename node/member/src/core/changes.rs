@@ -82,7 +82,8 @@ impl Core {
                     peer_urls: peer_urls.clone(),
                 };
                 self.check_members(&op)?;
-                let counter = self.propose_unawaited(caller, Op::Member(op), Proposer::ThisLeader);
+                let proposer = Proposer::ThisLeader(self.raft.term());
+                let counter = self.propose_unawaited(caller, Op::Member(op), proposer);
                 Ok(Some(Step::Command(counter)))
             }
         }

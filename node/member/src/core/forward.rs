@@ -9,7 +9,7 @@
 //! This module assumes that forwarded commands were validated on arrival (`sink`).
 
 use crate::core::Core;
-use crate::core::proposals::ForwardedProposal;
+use crate::core::proposals::{ForwardedProposal, Leading};
 use crate::core::tickets::Accepted;
 use crate::peer::{ForwardRefusal, PeerMessage, Ticket};
 use crate::types::RequestError;
@@ -177,10 +177,13 @@ impl Core {
     /// Appends this leader's own proposals in batches, until Raft accepts no more.
     pub(super) fn propose_unsent(&mut self) {
         while self.proposals.has_unsent() {
-            // The batch is empty if the callers of all unsent proposals have left.
-            let batch = self
-                .proposals
-                .unsent(PROPOSE_BYTES_MAX, Some(self.time.stamp_ms()));
+            let leading = Leading {
+                term: self.raft.term(),
+                unix_ms: self.time.stamp_ms(),
+            };
+
+            // The batch is empty if all unsent proposals were dropped.
+            let batch = self.proposals.unsent(PROPOSE_BYTES_MAX, Some(leading));
             if batch.is_empty() {
                 return;
             }
@@ -189,8 +192,7 @@ impl Core {
             match self.raft.propose(&mut commands, &mut self.out) {
                 Ok(_) => {
                     self.counts.proposed += counters.len();
-                    self.proposals
-                        .mark_sent(counters.into_iter(), self.raft.term());
+                    self.proposals.mark_sent(counters.into_iter(), leading.term);
                 }
                 // The proposals are retried after the leader change or the next commit.
                 Err(

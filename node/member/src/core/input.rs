@@ -21,9 +21,9 @@ pub type AdminReply<T> = Reply<Result<T, AdminError>>;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Proposer {
     AnyLeader,
-    /// Only this member, and only once. The command depends on what this leader has checked, so
-    /// other leaders reject it.
-    ThisLeader,
+    /// Only this member, while it leads in this term. The command depends on what it has checked
+    /// in that term, and any other leader may have changed that.
+    ThisLeader(Term),
 }
 
 pub enum Input {

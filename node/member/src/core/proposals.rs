@@ -26,6 +26,14 @@ pub enum Waiter {
     Nobody,
 }
 
+/// The term and the time in which this member appends its own proposals.
+#[derive(Clone, Copy)]
+pub struct Leading {
+    pub term: Term,
+    /// The time that is written into each command, in ms since 1970.
+    pub unix_ms: u64,
+}
+
 struct Proposal {
     command: Arc<[u8]>,
     proposer: Proposer,
@@ -86,9 +94,9 @@ impl Proposals {
     /// Returns the first unsent commands, up to `bytes_max` but at least one if any is wanted. They
     /// stay unsent until [`Proposals::mark_sent`]. Those whose callers have left are dropped.
     ///
-    /// A leader passes `proposed_ms`, in ms since 1970, which is written into each command. A
-    /// follower passes `None`, which also drops those that it must not forward.
-    pub fn unsent(&mut self, bytes_max: usize, proposed_ms: Option<u64>) -> Vec<(u64, Arc<[u8]>)> {
+    /// A follower passes no `leading`. Proposals that are bound to a term fail unless this member
+    /// leads in that term.
+    pub fn unsent(&mut self, bytes_max: usize, leading: Option<Leading>) -> Vec<(u64, Arc<[u8]>)> {
         let mut bytes = 0;
         let mut batch = Vec::new();
         let mut dropped = Vec::new();
@@ -102,7 +110,9 @@ impl Proposals {
                 dropped.push(*counter);
                 continue;
             }
-            if proposal.proposer == Proposer::ThisLeader && proposed_ms.is_none() {
+            if let Proposer::ThisLeader(term) = proposal.proposer
+                && leading.is_none_or(|leading| leading.term != term)
+            {
                 dropped.push(*counter);
                 continue;
             }
@@ -112,8 +122,8 @@ impl Proposals {
                 break;
             }
 
-            if let Some(unix_ms) = proposed_ms {
-                stamp(&mut proposal.command, unix_ms);
+            if let Some(leading) = leading {
+                stamp(&mut proposal.command, leading.unix_ms);
             }
             batch.push((*counter, Arc::clone(&proposal.command)));
         }
@@ -137,25 +147,13 @@ impl Proposals {
     /// Proposals that have since been resent in a later term are not affected.
     pub fn mark_unsent(&mut self, counters: impl IntoIterator<Item = u64>, term: Term) {
         for counter in counters {
-            let proposal = self.all.get(&counter);
-            if proposal.is_some_and(|proposal| proposal.sent == Some(term)) {
-                self.repeat(counter);
+            if let Some(proposal) = self.all.get_mut(&counter)
+                && proposal.sent == Some(term)
+            {
+                proposal.sent = None;
+                self.unsent.insert(counter);
             }
         }
-    }
-
-    /// Queues a lost proposal again, or fails it if it was meant only for this leader.
-    fn repeat(&mut self, counter: u64) {
-        let Some(proposal) = self.all.get_mut(&counter) else {
-            return;
-        };
-
-        if proposal.proposer == Proposer::ThisLeader {
-            return self.answer(counter, Err(RequestError::LeaderChanged));
-        }
-
-        proposal.sent = None;
-        self.unsent.insert(counter);
     }
 
     /// Fails the proposals that the leader of `term` has rejected, unless they were resent since.
@@ -170,11 +168,11 @@ impl Proposals {
 
     /// Queues the proposals sent before `term` again, after an entry of `term` has been applied.
     pub fn term_applied(&mut self, term: Term) {
-        for counter in Vec::from_iter(self.all.keys().copied()) {
-            let proposal = &self.all[&counter];
+        for (counter, proposal) in &mut self.all {
             if proposal.sent.is_some_and(|sent| sent < term) {
                 mark!("proposal: repeated in a newer term");
-                self.repeat(counter);
+                proposal.sent = None;
+                self.unsent.insert(*counter);
             }
         }
     }
@@ -330,22 +328,27 @@ mod tests {
 
     #[test]
     fn backup_record_of_an_older_term_fails_instead_of_being_repeated() {
-        let mut proposals = Proposals::default();
-        let (reply, mut answer) = Reply::channel();
-        proposals.add(
-            1,
-            Arc::from([0; 10]),
-            Proposer::ThisLeader,
-            Waiter::Client(reply),
-            0,
-        );
-        proposals.mark_sent([1].into_iter(), Term(3));
-        proposals.term_applied(Term(4));
-        assert!(counters(&mut proposals).is_empty());
-        assert!(matches!(
-            answer.try_recv(),
-            Ok(Err(RequestError::LeaderChanged))
-        ));
+        let reelected = Leading {
+            term: Term(4),
+            unix_ms: 0,
+        };
+
+        for leading in [None, Some(reelected)] {
+            let mut proposals = Proposals::default();
+            let (reply, mut answer) = Reply::channel();
+            proposals.add(
+                1,
+                Arc::from([0; 10]),
+                Proposer::ThisLeader(Term(3)),
+                Waiter::Client(reply),
+                0,
+            );
+            proposals.mark_sent([1].into_iter(), Term(3));
+            proposals.term_applied(Term(4));
+
+            assert!(proposals.unsent(usize::MAX, leading).is_empty());
+            assert_eq!(answer.try_recv().unwrap(), Err(RequestError::NoLeader));
+        }
     }
 
     #[test]

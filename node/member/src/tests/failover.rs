@@ -97,16 +97,21 @@ fn a21_resets_of_one_link_do_not_depose_the_leader() {
 }
 
 #[test]
-fn followers_cannot_replace_the_backup_record() {
+fn only_the_leader_of_its_term_replaces_the_backup_record() {
     let cluster = TestCluster::of_static(3);
-    cluster.await_leader();
+    let leader = cluster.await_leader();
+    let term = cluster.handle(leader).status().term;
+    let set = |member: usize, term: u64, record: &str| {
+        let handle = cluster.handle(member);
+        cluster.block_on(handle.set_backup_record(term, record.to_owned()))
+    };
 
-    let results = [0, 1, 2]
-        .map(|member| cluster.block_on(cluster.handle(member).set_backup_record("x".to_owned())));
+    assert_eq!(set(leader, term, "current"), Ok(()));
 
-    // A leader that rejects a forwarded record causes another error.
-    assert!(
-        results.contains(&Err(crate::RequestError::NoLeader)),
-        "{results:?}"
-    );
+    // A leader that rejects a forwarded record would cause another error.
+    let rejected = Err(crate::RequestError::NoLeader);
+    assert_eq!(set((leader + 1) % 3, term, "forwarded"), rejected);
+    assert_eq!(set(leader, term - 1, "stale"), rejected);
+
+    assert_eq!(cluster.handle(leader).backup_record().unwrap(), "current");
 }

@@ -264,7 +264,7 @@ fn follower_fails_a_backup_record_instead_of_forwarding_it() {
     lone.core.input(Input::Propose {
         counter: 1,
         command: Command::new(request, Op::BackupRecord("timeline".to_owned())).encode(),
-        proposer: Proposer::ThisLeader,
+        proposer: Proposer::ThisLeader(lone.core.raft.term()),
         reply,
     });
     lone.turn();
@@ -297,7 +297,7 @@ fn replaced_leader_does_not_forward_a_member_update() {
         id: successor.0,
         peer_urls: vec!["http://moved:2380".to_owned()],
     };
-    let (reply, _answer) = Reply::channel();
+    let (reply, mut answer) = Reply::channel();
     lone.core.input(change(update, reply));
     lone.turn();
     assert!(lone.core.proposals.has_unsent());
@@ -312,6 +312,7 @@ fn replaced_leader_does_not_forward_a_member_update() {
 
     let mut sent = lone.take_sent().into_iter();
     assert!(!sent.any(|(_, it)| matches!(it, PeerMessage::Forward { .. })));
+    assert!(matches!(answer.try_recv(), Ok(Err(_))));
 }
 
 #[test]
