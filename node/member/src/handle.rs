@@ -235,8 +235,9 @@ impl Handle {
         self.shared.backup_hold.as_ref()
     }
 
-    /// Replaces the backup record in the replicated state, if this member leads in `term`. Pass the
-    /// term from before the old record was read, so that no other leader can have changed it since.
+    /// Replaces the backup record in the replicated state, if this member leads in `term`. First
+    /// read the term, then pass a read barrier, and then read the old record. No other leader can
+    /// have changed it in the meantime.
     pub async fn set_backup_record(&self, term: u64, record: String) -> Result<(), RequestError> {
         let request = self.next_request();
         let command = Command::new(request, kv::Op::BackupRecord(record)).encode();

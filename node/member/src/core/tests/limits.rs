@@ -312,7 +312,8 @@ fn replaced_leader_does_not_forward_a_member_update() {
 
     let mut sent = lone.take_sent().into_iter();
     assert!(!sent.any(|(_, it)| matches!(it, PeerMessage::Forward { .. })));
-    assert!(matches!(answer.try_recv(), Ok(Err(_))));
+    let error = answer.try_recv().unwrap().unwrap_err();
+    assert_eq!(error, AdminError::Request(RequestError::LeaderChanged));
 }
 
 #[test]
