@@ -178,7 +178,13 @@ impl Node {
                 );
                 mark!("leader: loses its quorum", why == RoleChange::QuorumLost);
                 leader.drop_reads(&self.common, out);
-                self.common.timer.restart();
+
+                // A leader without a quorum has already waited for an election timeout. If the
+                // quorum returns now, clients must not have to wait for a second one (A24).
+                match why == RoleChange::QuorumLost && leader.transfer.is_none() {
+                    true => self.common.timer.expire(),
+                    false => self.common.timer.restart(),
+                }
             }
         }
 

@@ -99,7 +99,7 @@ fn f16_unsynced_acks_do_not_count_for_commits_reads_or_check_quorum() {
     assert_eq!(cluster.node(LEADER).commit(), committed);
     assert!(!is_read_confirmed(&mut cluster));
     tick(&mut cluster, 11);
-    assert_eq!(cluster.node(LEADER).role(), RoleKind::Follower);
+    assert_ne!(cluster.node(LEADER).role(), RoleKind::Leader);
 }
 
 #[test]
