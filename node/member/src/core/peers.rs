@@ -176,6 +176,10 @@ impl Core {
         }
         self.raft.set_connected(connected.keys().copied());
 
+        if connected.keys().any(|id| !self.connected.contains_key(id)) {
+            self.repeat_pre_vote();
+        }
+
         self.connected = connected;
         self.end_futile_drain();
     }

@@ -1,8 +1,9 @@
-//! Tests that a follower replaces a removed or dead leader without an election timeout, and that
-//! two candidates do not split the vote.
+//! Tests that a leader is replaced without a needless election timeout, and that two candidates do
+//! not split the vote.
 
 use super::fixture::TestCore;
 use crate::core::input::Input;
+use crate::peer::PeerMessage;
 use quorate_base::env::real::RealDisk;
 use quorate_kv::{Command, MemberOp, Op, RequestId, Store};
 use quorate_raft::{Entry, EntryId, LogIndex, Membership, Message, Payload, RoleKind, Term};
@@ -112,4 +113,44 @@ fn member_whose_timeout_has_ended_yields_to_a_longer_log() {
     lone.hear_raft(rival, 2, Message::PreVote { last });
 
     assert_eq!(lone.core.raft.role(), RoleKind::Follower);
+}
+
+/// Reports that the first peer is connected, and returns whether it is then asked for a pre-vote.
+fn asks_connected_peer(lone: &mut TestCore) -> bool {
+    let peer = lone.peers[0];
+    lone.take_sent();
+    lone.core.set_connected([(peer, 0)].into());
+    lone.turn();
+
+    lone.take_sent().iter().any(|(to, message)| match message {
+        PeerMessage::Raft(envelope) => {
+            *to == peer && matches!(envelope.message, Message::PreVote { .. })
+        }
+        _ => false,
+    })
+}
+
+#[test]
+fn leader_without_a_quorum_is_reelected_as_soon_as_a_peer_returns() {
+    let mut lone = TestCore::elected();
+    while lone.core.leads() {
+        lone.tick();
+    }
+    for _ in 0..3 {
+        lone.tick();
+    }
+
+    // Frequent repeats would make the other candidates withdraw again and again.
+    assert!(asks_connected_peer(&mut lone));
+    assert!(!asks_connected_peer(&mut lone));
+
+    let peer = lone.peers[0];
+    lone.hear_raft(peer, 3, Message::PreVoteResponse { granted: true });
+    lone.hear_raft(peer, 3, Message::VoteResponse { granted: true });
+    assert!(lone.core.leads());
+}
+
+#[test]
+fn follower_does_not_campaign_when_a_peer_connects() {
+    assert!(!asks_connected_peer(&mut TestCore::of(3, 1 << 20)));
 }
