@@ -11,13 +11,15 @@ use crate::node::Turn;
 use crate::output::{Output, RoleChange};
 use crate::quorum::{Tally, tally};
 use crate::types::{HardState, MemberId, Term};
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 
 /// The votes collected in an election or a pre-vote.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Campaign {
     /// The first response of each voter. Duplicates are ignored (A6).
     votes: BTreeMap<MemberId, bool>,
+    /// The voters that have been asked for their pre-vote a second time.
+    asked_again: BTreeSet<MemberId>,
 }
 
 impl Campaign {
@@ -39,6 +41,19 @@ impl Campaign {
             out,
         );
         campaign
+    }
+
+    /// Asks one voter for its pre-vote again, unless it has responded or was asked twice (A26).
+    pub fn repeat_pre_vote(&mut self, common: &Common, voter: MemberId, out: &mut Output) {
+        let is_awaited =
+            common.log.membership().is_voter(voter) && !self.votes.contains_key(&voter);
+        if is_awaited && self.asked_again.insert(voter) {
+            let term = Term(common.term().0 + 1);
+            let request = Message::PreVote {
+                last: common.log.last(),
+            };
+            common.send_in(term, voter, request, Need::Nothing, out);
+        }
     }
 
     /// Starts an election in a new term and votes for ourselves. The vote requests are sent, and

@@ -277,6 +277,15 @@ impl Node {
         follows
     }
 
+    /// Repeats an open pre-vote for `peer`, which has just connected and may have missed it. Each
+    /// voter gets at most one repeat for each pre-vote (A26).
+    pub fn repeat_pre_vote(&mut self, peer: MemberId, out: &mut Output) {
+        if let Role::PreCandidate(campaign) = &mut self.role {
+            campaign.repeat_pre_vote(&self.common, peer, out);
+            self.finish(Turn::Stay, out);
+        }
+    }
+
     /// Abandons our pre-vote so that another member can win. Only affects a pre-candidate (A22).
     pub fn withdraw(&mut self, out: &mut Output) {
         if matches!(self.role, Role::PreCandidate(_)) {

@@ -263,6 +263,10 @@ impl Cluster {
         });
     }
 
+    pub fn repeat_pre_vote(&mut self, id: MemberId, peer: MemberId) {
+        self.with(id, |node, out| node.repeat_pre_vote(peer, out));
+    }
+
     pub fn withdraw(&mut self, id: MemberId) {
         self.with(id, Node::withdraw);
     }

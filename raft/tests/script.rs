@@ -6,7 +6,7 @@
 //! ```text
 //! cluster voters=3 [learners=1] [blank=1] [election-ticks=10] [append-bytes=..] ...
 //! campaign 1 · tick 10 [on=1/2] [alone=yes] · settle · status [1] · log [1] · membership 1
-//! forget-leader 2 · withdraw 2
+//! forget-leader 2 · withdraw 2 · repeat-pre-vote 1 to=2
 //! deliver / drop / delay / repeat [from=1] [to=2] [kind=append] [skip=1] [count=1] [keep=yes]
 //! release · messages · receipts 2 · run-disks · recover
 //! send vote-granted from=9 to=1 term=2 ...
@@ -63,6 +63,7 @@ impl goldenscript::Runner for Runner {
             "cluster" => self.cluster(&mut args)?,
             "campaign" => self.cluster.campaign(args.id()?),
             "forget-leader" => self.cluster.forget_leader(args.id()?),
+            "repeat-pre-vote" => self.cluster.repeat_pre_vote(args.id()?, args.member("to")?),
             "withdraw" => self.cluster.withdraw(args.id()?),
             "tick" => self.tick(&mut args)?,
             "settle" => self.cluster.settle(),

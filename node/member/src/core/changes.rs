@@ -3,10 +3,10 @@
 //! This covers etcd's rules, compare-and-set and the steps of a change. A change is checked before
 //! it is proposed. It takes one proposal, or two if it removes a voter other than the leader.
 
-use crate::core::Core;
 use crate::core::calls::{Draining, Step};
 use crate::core::input::Proposer;
 use crate::core::serving::departure_ms;
+use crate::core::{Connection, Core};
 use crate::peer::{CallRefusal, MemberChange, MemberRequest, Protocol};
 use quorate_base::codec::MEMBERSHIP_IDS_MAX;
 use quorate_kv::switch::Stage;
@@ -379,7 +379,7 @@ impl Core {
 
     /// Returns whether `id` is this member, or has been connected for `CONNECTION_AGE_MS_MIN`.
     fn has_stable_connection(&self, id: MemberId) -> bool {
-        let old_enough = |since: &u64| since + CONNECTION_AGE_MS_MIN <= self.time.ms();
+        let old_enough = |it: &Connection| it.since_ms + CONNECTION_AGE_MS_MIN <= self.time.ms();
         id == self.id() || self.connected.get(&id).is_some_and(old_enough)
     }
 }

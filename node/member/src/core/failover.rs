@@ -197,14 +197,6 @@ impl Core {
         }
     }
 
-    /// Repeats an open pre-vote for a peer that has just connected, and may have missed it. That
-    /// peer may complete a quorum, which would otherwise wait for the next election timeout.
-    pub(super) fn repeat_pre_vote(&mut self) {
-        if self.raft.role() == RoleKind::PreCandidate && !self.exchanging {
-            self.raft.campaign(&mut self.out);
-        }
-    }
-
     /// Counts started and won elections for the metrics, and records why the latest one started.
     pub(super) fn count_election(&mut self, role: RoleKind, why: RoleChange) {
         self.election_cause = match why {

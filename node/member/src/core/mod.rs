@@ -74,6 +74,7 @@ use crate::core::input::Input;
 use crate::core::leader::LeaderTracker;
 use crate::core::leases::Leases;
 use crate::core::message_filter::MessageFilter;
+pub use crate::core::peers::Connection;
 use crate::core::persistence::Persistence;
 use crate::core::proposals::{Forwarded, PROPOSALS_MAX, Proposals, Waiter};
 use crate::core::reads::{READS_MAX, Reads};
@@ -173,8 +174,8 @@ pub struct Core {
 
     // The state of peers and elections.
     members: Arc<[Member]>,
-    /// The peers that receive our messages, and since when.
-    connected: BTreeMap<MemberId, u64>,
+    /// The peers that receive our messages.
+    connected: BTreeMap<MemberId, Connection>,
     leader: LeaderTracker,
     /// The leader whose exit has been reported, until this member can act on that.
     exited_leader: Option<MemberId>,

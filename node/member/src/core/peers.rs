@@ -6,6 +6,14 @@ use quorate_raft::{Envelope, MemberId, Message};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// The connection on which a peer receives this member's messages.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Connection {
+    /// Differs from the ID of every earlier connection to this peer.
+    pub id: u64,
+    pub since_ms: u64,
+}
+
 impl Core {
     pub(super) fn peer_message(&mut self, from: MemberId, message: PeerMessage) {
         match message {
@@ -165,9 +173,9 @@ impl Core {
         }
     }
 
-    /// Sets the peers that receive our messages, each with the time at which it connected. If that
-    /// leaves a leaving member without a quorum, its pending requests fail.
-    pub fn set_connected(&mut self, connected: BTreeMap<MemberId, u64>) {
+    /// Sets the peers that receive our messages. If that leaves a leaving member without a quorum,
+    /// its pending requests fail.
+    pub fn set_connected(&mut self, connected: BTreeMap<MemberId, Connection>) {
         for member in self.members.iter() {
             let id = MemberId(member.id);
             if !connected.contains_key(&id) {
@@ -176,8 +184,11 @@ impl Core {
         }
         self.raft.set_connected(connected.keys().copied());
 
-        if connected.keys().any(|id| !self.connected.contains_key(id)) {
-            self.repeat_pre_vote();
+        // A peer that returns may complete a quorum, which must not wait for an election timeout.
+        for (peer, connection) in &connected {
+            if (self.connected.get(peer)).is_none_or(|known| known.id != connection.id) {
+                self.raft.repeat_pre_vote(*peer, &mut self.out);
+            }
         }
 
         self.connected = connected;

@@ -1,6 +1,7 @@
 //! Manages a running member's peers: which ones to dial and where, which are connected, and what to
 //! send to them.
 
+use crate::core::Connection;
 use crate::driver::addresses::check_addresses;
 use crate::driver::disk::DiskJob;
 use crate::driver::{Driver, Ended};
@@ -36,9 +37,13 @@ impl Driver {
         let refusing = ids.iter().copied().filter(is_refused).collect();
         self.core.set_refusing(refusing);
         for id in ids {
-            if let Some((since_ms, theirs)) = self.transport.connection(id) {
-                let age_ms = clock_ms.saturating_sub(since_ms);
-                connected.insert(id, self.core.now_ms().saturating_sub(age_ms));
+            if let Some((opened_ms, theirs)) = self.transport.connection(id) {
+                let age_ms = clock_ms.saturating_sub(opened_ms);
+                let connection = Connection {
+                    id: opened_ms,
+                    since_ms: self.core.now_ms().saturating_sub(age_ms),
+                };
+                connected.insert(id, connection);
                 capabilities.push((id, theirs));
             }
         }

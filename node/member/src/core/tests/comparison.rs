@@ -1,6 +1,7 @@
 //! Tests that members find out that their histories differ, and which of them stops.
 
 use super::fixture::{TestCore, entry, put};
+use crate::core::Connection;
 use crate::core::comparison::Comparison;
 use crate::peer::{PeerMessage, ServingReport};
 use crate::types::{CatchUp, Phase};
@@ -22,7 +23,11 @@ fn follower(value: &[u8]) -> TestCore {
         commit: LogIndex(2),
     };
     lone.hear_raft(lone.peers[0], 2, append);
-    lone.core.connected = lone.peers.iter().map(|peer| (*peer, 0)).collect();
+    lone.core.connected = lone
+        .peers
+        .iter()
+        .map(|peer| (*peer, Connection::default()))
+        .collect();
     lone
 }
 

@@ -1,6 +1,7 @@
 //! Tests that a leader lets a voter send its clients away before it removes that voter.
 
 use super::fixture::TestCore;
+use crate::core::Connection;
 use crate::core::input::{AdminCall, Input};
 use crate::core::serving::departure_ms;
 use crate::peer::{Capabilities, MemberChange, MemberRequest, PeerMessage, ServingReport};
@@ -30,7 +31,10 @@ fn during_a_removal(check: impl FnOnce(&mut TestCore, MemberId)) {
     let id = peers[0];
     let capabilities = peers.iter().map(|peer| (*peer, Capabilities::latest()));
     lone.core.set_capabilities(capabilities);
-    lone.core.connected = peers.iter().map(|peer| (*peer, 0)).collect();
+    lone.core.connected = peers
+        .iter()
+        .map(|peer| (*peer, Connection::default()))
+        .collect();
     tick(&mut lone);
     let request = MemberRequest {
         caller: Caller::UNKNOWN,
@@ -54,7 +58,11 @@ fn during_a_removal(check: impl FnOnce(&mut TestCore, MemberId)) {
 #[test]
 fn connected_voter_counts_as_started_before_it_has_published_its_name() {
     let mut lone = TestCore::elected();
-    lone.core.connected = lone.peers.iter().map(|peer| (*peer, 0)).collect();
+    lone.core.connected = lone
+        .peers
+        .iter()
+        .map(|peer| (*peer, Connection::default()))
+        .collect();
     tick(&mut lone);
     assert!(lone.core.members().iter().all(|it| !it.has_started()));
 

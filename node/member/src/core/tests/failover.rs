@@ -2,11 +2,14 @@
 //! not split the vote.
 
 use super::fixture::TestCore;
+use crate::core::Connection;
 use crate::core::input::Input;
 use crate::peer::PeerMessage;
 use quorate_base::env::real::RealDisk;
 use quorate_kv::{Command, MemberOp, Op, RequestId, Store};
-use quorate_raft::{Entry, EntryId, LogIndex, Membership, Message, Payload, RoleKind, Term};
+use quorate_raft::{
+    Entry, EntryId, LogIndex, MemberId, Membership, Message, Payload, RoleKind, Term,
+};
 use quorate_storage::revision_log::Options;
 use std::sync::Arc;
 
@@ -115,42 +118,51 @@ fn member_whose_timeout_has_ended_yields_to_a_longer_log() {
     assert_eq!(lone.core.raft.role(), RoleKind::Follower);
 }
 
-/// Reports that the first peer is connected, and returns whether it is then asked for a pre-vote.
-fn asks_connected_peer(lone: &mut TestCore) -> bool {
-    let peer = lone.peers[0];
+/// Reports the connection `id` to the first peer. Returns who is then asked for a pre-vote.
+fn asked_after_connection(lone: &mut TestCore, id: u64) -> Vec<MemberId> {
+    let connection = Connection { id, since_ms: 0 };
     lone.take_sent();
-    lone.core.set_connected([(peer, 0)].into());
+    lone.core
+        .set_connected([(lone.peers[0], connection)].into());
     lone.turn();
 
-    lone.take_sent().iter().any(|(to, message)| match message {
-        PeerMessage::Raft(envelope) => {
-            *to == peer && matches!(envelope.message, Message::PreVote { .. })
-        }
-        _ => false,
-    })
+    let asked = lone.take_sent().into_iter().filter(|(_, message)| {
+        matches!(message, PeerMessage::Raft(it) if matches!(it.message, Message::PreVote { .. }))
+    });
+    asked.map(|(to, _)| to).collect()
 }
 
-#[test]
-fn leader_without_a_quorum_is_reelected_as_soon_as_a_peer_returns() {
-    let mut lone = TestCore::elected();
+/// Lets a leader step down, and lets its first pre-vote get lost.
+fn lose_quorum(lone: &mut TestCore) {
     while lone.core.leads() {
         lone.tick();
     }
     for _ in 0..3 {
         lone.tick();
     }
+}
 
-    // Frequent repeats would make the other candidates withdraw again and again.
-    assert!(asks_connected_peer(&mut lone));
-    assert!(!asks_connected_peer(&mut lone));
-
+#[test]
+fn leader_without_a_quorum_is_reelected_as_soon_as_a_peer_returns() {
+    let mut lone = TestCore::elected();
     let peer = lone.peers[0];
+    lose_quorum(&mut lone);
+
+    assert_eq!(asked_after_connection(&mut lone, 1), [peer]);
     lone.hear_raft(peer, 3, Message::PreVoteResponse { granted: true });
     lone.hear_raft(peer, 3, Message::VoteResponse { granted: true });
     assert!(lone.core.leads());
 }
 
 #[test]
-fn follower_does_not_campaign_when_a_peer_connects() {
-    assert!(!asks_connected_peer(&mut TestCore::of(3, 1 << 20)));
+fn pre_vote_is_repeated_once_when_a_silent_connection_is_replaced() {
+    let mut lone = TestCore::elected();
+    let peer = lone.peers[0];
+    assert_eq!(asked_after_connection(&mut lone, 1), []);
+    lose_quorum(&mut lone);
+
+    assert_eq!(asked_after_connection(&mut lone, 1), []);
+    assert_eq!(asked_after_connection(&mut lone, 2), [peer]);
+    // Further repeats would make a candidate behind a flapping link withdraw again and again.
+    assert_eq!(asked_after_connection(&mut lone, 3), []);
 }

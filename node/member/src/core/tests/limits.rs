@@ -2,6 +2,7 @@
 
 use super::fixture::{TestCore, entry, put};
 use crate::config::{URL_BYTES_MAX, URLS_MAX};
+use crate::core::Connection;
 use crate::core::input::{AdminCall, AdminReply, Input, Proposer};
 use crate::peer::{CallRefusal, ForwardRefusal, MemberChange, MemberRequest, PeerMessage, Ticket};
 use crate::reply::Reply;
@@ -252,7 +253,7 @@ fn follower_fails_a_backup_record_instead_of_forwarding_it() {
     let mut lone = TestCore::of(3, 1 << 20);
     let leader = lone.peers[0];
     append(&mut lone, leader, 1, Vec::new(), 1);
-    lone.core.connected.insert(leader, 0);
+    lone.core.connected.insert(leader, Connection::default());
     lone.turn();
     lone.take_sent();
 
@@ -282,7 +283,7 @@ fn follower_fails_a_backup_record_instead_of_forwarding_it() {
 fn replaced_leader_does_not_forward_a_member_update() {
     let mut lone = TestCore::elected();
     let successor = lone.peers[0];
-    lone.core.connected.insert(successor, 0);
+    lone.core.connected.insert(successor, Connection::default());
     let last = lone.core.raft.last();
     let outcome = AppendOutcome::Matched { last: last.index };
     lone.hear_raft(successor, 2, Message::AppendResponse { outcome });
@@ -322,7 +323,7 @@ fn g16_membership_reply_is_accepted_only_from_the_member_that_was_asked() {
     let leader = lone.peers[0];
     let other = lone.peers[1];
     append(&mut lone, leader, 1, Vec::new(), 1);
-    lone.core.connected.insert(leader, 0);
+    lone.core.connected.insert(leader, Connection::default());
     let (reply, mut answer) = Reply::channel();
     lone.core.input(remove(other, reply));
     lone.turn();
@@ -365,7 +366,11 @@ fn rejected_request_is_resent_after_a_tick_or_on_a_leader_change() {
     let leader = lone.peers[0];
     let successor = lone.peers[1];
     append(&mut lone, leader, 1, Vec::new(), 1);
-    lone.core.connected = [(leader, 0), (successor, 0)].into();
+    lone.core.connected = [
+        (leader, Connection::default()),
+        (successor, Connection::default()),
+    ]
+    .into();
     let _answer = lone.propose(b"x");
     let (reply, _call_answer) = Reply::channel();
     lone.core.input(remove(successor, reply));
@@ -470,7 +475,7 @@ fn follower_rejects_too_many_or_too_long_urls_without_forwarding() {
     let mut lone = TestCore::of(3, 1 << 20);
     let leader = lone.peers[0];
     append(&mut lone, leader, 1, Vec::new(), 1);
-    lone.core.connected.insert(leader, 0);
+    lone.core.connected.insert(leader, Connection::default());
     let url = "http://127.0.0.1:1".to_owned();
     let long = format!("http://{}:1", "h".repeat(URL_BYTES_MAX));
     for (peer_urls, expected) in [

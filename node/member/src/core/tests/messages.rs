@@ -2,6 +2,7 @@
 
 use super::fixture::TestCore;
 use crate::RequestError;
+use crate::core::Connection;
 use crate::core::input::Input;
 use crate::peer::{Capabilities, LeaseQuestion, PeerMessage, Protocol};
 use crate::reply::{Answer, Reply};
@@ -136,7 +137,8 @@ fn lease_renewal_does_not_wait_for_entries_that_this_member_lacks() {
     for (protocol, expected) in [(current, Some(Some(9000))), (current - 1, None)] {
         let mut lone = follower();
         let leader = lone.peers[0];
-        lone.core.set_connected([(leader, 0)].into());
+        lone.core
+            .set_connected([(leader, Connection::default())].into());
         let capabilities = Capabilities::latest().speaking(protocol);
         lone.core
             .set_capabilities([(leader, capabilities)].into_iter());

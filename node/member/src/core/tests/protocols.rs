@@ -1,6 +1,7 @@
 //! Tests that a peer gets only the messages that it can decode.
 
 use super::fixture::TestCore;
+use crate::core::Connection;
 use crate::peer::{
     Capabilities, ForwardRefusal, PROTOCOL_MAX, PROTOCOL_MIN, PeerMessage, Protocol, Ticket,
 };
@@ -9,7 +10,8 @@ use quorate_raft::{AppendOutcome, Envelope, MemberId, Message, Term};
 
 fn connect(lone: &mut TestCore, peer: MemberId, protocol: u32) {
     let capabilities = Capabilities::latest().speaking(protocol);
-    lone.core.set_connected([(peer, 0)].into());
+    lone.core
+        .set_connected([(peer, Connection::default())].into());
     lone.core
         .set_capabilities([(peer, capabilities)].into_iter());
 }

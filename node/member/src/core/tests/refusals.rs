@@ -2,6 +2,7 @@
 
 use super::fixture::TestCore;
 use crate::Phase;
+use crate::core::Connection;
 use crate::core::input::Input;
 use crate::core::verdict::Verdict;
 use crate::peer::HelloRefusal;
@@ -76,7 +77,10 @@ fn n9_member_with_unrecognized_directory_exchanges_no_peer_messages() {
     let mut refused = lone.propose(b"x");
     assert!(refused.try_recv().unwrap().is_err());
     // Both peers now accept the member's connections.
-    lone.core.connected.extend([(peers[0], 0), (peers[1], 0)]);
+    lone.core.connected.extend([
+        (peers[0], Connection::default()),
+        (peers[1], Connection::default()),
+    ]);
     for _ in 0..100 {
         lone.tick();
     }

@@ -1,6 +1,7 @@
 //! Tests what happens to a removal that a follower has forwarded, when it loses the leader.
 
 use super::fixture::{TestCore, entry, put};
+use crate::core::Connection;
 use crate::core::input::{AdminCall, Input};
 use crate::peer::{CallRefusal, MemberChange, MemberRequest, PeerMessage};
 use crate::reply::{Answer, Reply};
@@ -24,7 +25,11 @@ fn asking(expected: Option<u64>) -> Asking {
 fn asking_for(change: impl Fn(u64) -> MemberChange) -> Asking {
     let mut lone = TestCore::of(3, 1 << 20);
     let [leader, other] = [lone.peers[0], lone.peers[1]];
-    lone.core.connected = [(leader, 0), (other, 0)].into();
+    lone.core.connected = [
+        (leader, Connection::default()),
+        (other, Connection::default()),
+    ]
+    .into();
     lone.hear_raft(leader, 2, HEARTBEAT);
 
     let request = MemberRequest {

@@ -1,6 +1,7 @@
 //! Tests when a leader with a stalled disk steps down.
 
 use super::fixture::TestCore;
+use crate::core::Connection;
 use crate::peer::{Capabilities, PeerMessage};
 use quorate_raft::{AppendOutcome, Envelope, LogIndex, Message, Term};
 
@@ -12,7 +13,10 @@ fn leads_after_a_stall(last: LogIndex) -> bool {
     let peers = lone.peers.clone();
     let core = &mut lone.core;
     core.set_capabilities(peers.iter().map(|peer| (*peer, Capabilities::latest())));
-    core.connected = peers.iter().map(|peer| (*peer, 0)).collect();
+    core.connected = peers
+        .iter()
+        .map(|peer| (*peer, Connection::default()))
+        .collect();
     for _ in 0..40 {
         for peer in &peers {
             let outcome = AppendOutcome::Matched { last };
