@@ -22,7 +22,14 @@ pub(crate) fn step(common: &mut Common, envelope: Envelope, out: &mut Output) ->
     } = envelope;
 
     match message {
-        Message::PreVote { last } => common.answer_pre_vote(from, term, last, out),
+        Message::PreVote { last } => {
+            // Our leader has lost its office, and may not receive our grant. Without a rival, a
+            // leader whose incoming traffic keeps stalling would be reelected every time (A27).
+            if common.leader() == Some(from) && term > common.term() {
+                common.timer.skip_to_jitter(&common.config);
+            }
+            common.answer_pre_vote(from, term, last, out);
+        }
         Message::Vote { last, transfer: _ } => common.answer_vote(from, last, out),
         // Ignore late responses to a campaign that we have already abandoned.
         Message::PreVoteResponse { granted: _ } | Message::VoteResponse { granted: _ } => {}

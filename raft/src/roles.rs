@@ -169,8 +169,9 @@ impl Node {
     /// Becomes a follower with no known leader.
     fn become_follower(&mut self, why: RoleChange, out: &mut Output) {
         match &mut self.role {
-            Role::Follower => {}
-            Role::PreCandidate(_) | Role::Candidate(_) => self.common.timer.restart(),
+            // A pre-vote that ends must not delay the next one, because no rival may win (A22).
+            Role::Follower | Role::PreCandidate(_) => {}
+            Role::Candidate(_) => self.common.timer.restart(),
             Role::Leader(leader) => {
                 mark!(
                     "leader: deposed by a newer term",
@@ -179,8 +180,8 @@ impl Node {
                 mark!("leader: loses its quorum", why == RoleChange::QuorumLost);
                 leader.drop_reads(&self.common, out);
 
-                // A leader without a quorum has already waited for an election timeout. If the
-                // quorum returns now, clients must not have to wait for a second one (A24).
+                // If the quorum returns now, clients must not have to wait for another election
+                // timeout (A24).
                 match why == RoleChange::QuorumLost && leader.transfer.is_none() {
                     true => self.common.timer.expire(),
                     false => self.common.timer.restart(),

@@ -35,6 +35,11 @@ impl Timer {
         self.elapsed = u32::MAX;
     }
 
+    /// Counts the minimum election timeout as passed, so that only the jitter is left to wait for.
+    pub fn skip_to_jitter(&mut self, config: &Config) {
+        self.elapsed = self.elapsed.max(config.election_ticks);
+    }
+
     /// Picks a new timeout for a new term. The elapsed ticks are kept, so that a candidate with an
     /// outdated log cannot delay the other members by raising the term.
     pub fn new_term(&mut self, config: &Config, term: Term) {

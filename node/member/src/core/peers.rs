@@ -9,7 +9,7 @@ use std::sync::Arc;
 /// The connection on which a peer receives this member's messages.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Connection {
-    /// Differs from the ID of every earlier connection to this peer.
+    /// When the transport opened the connection, in milliseconds. Unlike `since_ms`, it is constant.
     pub id: u64,
     pub since_ms: u64,
 }
@@ -185,8 +185,10 @@ impl Core {
         self.raft.set_connected(connected.keys().copied());
 
         // A peer that returns may complete a quorum, which must not wait for an election timeout.
+        // While the state is being replaced, this member would drop the response.
         for (peer, connection) in &connected {
-            if (self.connected.get(peer)).is_none_or(|known| known.id != connection.id) {
+            let is_new = (self.connected.get(peer)).is_none_or(|known| known.id != connection.id);
+            if is_new && !self.exchanging {
                 self.raft.repeat_pre_vote(*peer, &mut self.out);
             }
         }

@@ -163,6 +163,16 @@ fn pre_vote_is_repeated_once_when_a_silent_connection_is_replaced() {
 
     assert_eq!(asked_after_connection(&mut lone, 1), []);
     assert_eq!(asked_after_connection(&mut lone, 2), [peer]);
-    // Further repeats would make a candidate behind a flapping link withdraw again and again.
+    // With a flapping link, further repeats would make the other candidates keep withdrawing.
     assert_eq!(asked_after_connection(&mut lone, 3), []);
+}
+
+#[test]
+fn pre_vote_is_not_repeated_while_the_state_is_being_replaced() {
+    let mut lone = TestCore::elected();
+    lose_quorum(&mut lone);
+    lone.flush();
+    drop(lone.core.begin_exchange());
+
+    assert_eq!(asked_after_connection(&mut lone, 1), []);
 }
