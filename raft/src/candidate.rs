@@ -43,10 +43,13 @@ impl Campaign {
         campaign
     }
 
+    pub fn has_response(&self, voter: MemberId) -> bool {
+        self.votes.contains_key(&voter)
+    }
+
     /// Asks one voter for its pre-vote again, unless it has responded or was asked twice (A26).
     pub fn repeat_pre_vote(&mut self, common: &Common, voter: MemberId, out: &mut Output) {
-        let is_awaited =
-            common.log.membership().is_voter(voter) && !self.votes.contains_key(&voter);
+        let is_awaited = common.log.membership().is_voter(voter) && !self.has_response(voter);
         if is_awaited && self.asked_again.insert(voter) {
             let term = Term(common.term().0 + 1);
             let request = Message::PreVote {

@@ -277,6 +277,11 @@ impl Node {
         follows
     }
 
+    /// Returns whether this member has an open pre-vote to which `peer` has responded.
+    pub fn has_pre_vote_response(&self, peer: MemberId) -> bool {
+        matches!(&self.role, Role::PreCandidate(campaign) if campaign.has_response(peer))
+    }
+
     /// Repeats an open pre-vote for `peer`, which has just connected and may have missed it. Each
     /// voter gets at most one repeat for each pre-vote (A26).
     pub fn repeat_pre_vote(&mut self, peer: MemberId, out: &mut Output) {

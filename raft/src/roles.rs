@@ -169,9 +169,8 @@ impl Node {
     /// Becomes a follower with no known leader.
     fn become_follower(&mut self, why: RoleChange, out: &mut Output) {
         match &mut self.role {
-            // A pre-vote that ends must not delay the next one, because no rival may win (A22).
-            Role::Follower | Role::PreCandidate(_) => {}
-            Role::Candidate(_) => self.common.timer.restart(),
+            Role::Follower => {}
+            Role::PreCandidate(_) | Role::Candidate(_) => self.common.timer.restart(),
             Role::Leader(leader) => {
                 mark!(
                     "leader: deposed by a newer term",

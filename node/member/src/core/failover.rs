@@ -181,13 +181,15 @@ impl Core {
         let ours = self.raft.last();
         let now_us = self.time.us();
         let is_pre_candidate = self.raft.role() == RoleKind::PreCandidate;
+        // A rival that asks after it has responded to our pre-vote will not withdraw for it.
+        let have_crossed = is_pre_candidate && !self.raft.has_pre_vote_response(envelope.from);
 
         if last < ours {
             if let Some(failover) = &mut self.failover {
                 mark!("failover: the candidate lacks entries");
                 failover.overtake(now_us);
             }
-        } else if last > ours || envelope.from < self.raft.id() || !is_pre_candidate {
+        } else if last > ours || envelope.from < self.raft.id() || !have_crossed {
             // If both candidates continued, each would vote for itself and split the vote.
             mark!("failover: yields to another candidate", is_pre_candidate);
             self.raft.withdraw(&mut self.out);

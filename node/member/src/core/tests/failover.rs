@@ -104,6 +104,24 @@ fn of_two_members_whose_timeouts_end_together_only_the_lower_id_campaigns() {
 }
 
 #[test]
+fn member_withdraws_for_a_rival_that_asks_after_it_has_responded() {
+    let mut lone = TestCore::of(5, 1 << 20);
+    let rival = *lone.peers.iter().max().unwrap();
+    assert!(lone.core.id() < rival);
+    while lone.core.raft.role() == RoleKind::Follower {
+        lone.tick();
+    }
+    lone.hear_raft(rival, 2, Message::PreVoteResponse { granted: true });
+    assert_eq!(lone.core.raft.role(), RoleKind::PreCandidate);
+
+    // Otherwise both would hold the other's grant, and a third voter would start both campaigns.
+    let last = lone.core.raft.last();
+    lone.hear_raft(rival, 2, Message::PreVote { last });
+
+    assert_eq!(lone.core.raft.role(), RoleKind::Follower);
+}
+
+#[test]
 fn member_whose_timeout_has_ended_yields_to_a_longer_log() {
     let mut lone = TestCore::of(3, 1 << 20);
     let rival = lone.peers[0].max(lone.peers[1]);
