@@ -9,7 +9,7 @@ use std::sync::Arc;
 /// The connection on which a peer receives this member's messages.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Connection {
-    /// When the transport opened the connection, in milliseconds. Unlike `since_ms`, it is constant.
+    /// The time at which the transport opened the connection. Unlike `since_ms`, it is constant.
     pub id: u64,
     pub since_ms: u64,
 }
